@@ -148,8 +148,9 @@ pub fn reconcile(pool: &DCSIpHostnamePool, users: &[ClaimingMachine<'_>], now: T
     claims.retain(|ip, claim| {
         claim.released_at.is_none() || release_time(pool, ip, claim).is_some_and(|release| release > now)
     });
+    let by_name: BTreeMap<_, _> = users.iter().map(|user| (user.machine.name_any(), user)).collect();
     for claim in claims.values_mut().filter(|claim| claim.released_at.is_none()) {
-        match users.iter().find(|user| user.machine.name_any() == claim.machine) {
+        match by_name.get(&claim.machine) {
             Some(user) => claim.update(user),
             None if claim.retained => {}
             None => claim.missing_since = claim.missing_since.or(Some(now)),

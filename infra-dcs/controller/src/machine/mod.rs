@@ -11,6 +11,7 @@ mod media;
 mod observe;
 mod permits;
 mod pool_changes;
+mod pool_difference;
 pub mod record;
 mod request;
 mod status;

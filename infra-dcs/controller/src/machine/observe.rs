@@ -33,9 +33,10 @@ impl MachineReconciler {
         MachineContext { key, machine, record, owner, cluster, infra, pool, address_claim }
     }
 
-    /// Returns the addresses that other machines of the pool use.
+    /// Returns the addresses that other machines of the pool use, if this one has yet to choose an entry.
     pub(super) fn recorded(&self, context: &MachineContext) -> RecordedAddresses {
-        let Some(pool) = context.machine.spec.ip_host_pool_ref.own_pool() else { return RecordedAddresses::default() };
+        let pool = context.machine.spec.ip_host_pool_ref.own_pool().filter(|_| context.record.ip().is_none());
+        let Some(pool) = pool else { return RecordedAddresses::default() };
         let others = self.caches.machines_of_pool(&context.key.with_name(pool));
         let others = others.iter().filter(|other| other.name_any() != context.key.name);
         ip_claims::collect_recorded(others.map(AsRef::as_ref))
@@ -44,6 +45,9 @@ impl MachineReconciler {
     /// Returns whether the site has capacity to create this machine's VM now.
     fn permit(&self, context: &MachineContext) -> bool {
         let Some(infra) = &context.infra else { return false };
+        if !permits::is_queued(&context.machine) {
+            return true;
+        }
         let queue = self.caches.creation_queue(infra);
         permits::is_granted(&context.machine, queue.iter().map(AsRef::as_ref), self.clock.now())
     }

@@ -19,7 +19,8 @@ const CREATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 pub fn is_granted<'a>(machine: &DCSMachine, others: impl IntoIterator<Item = &'a DCSMachine>, now: Timestamp) -> bool {
     let own = rank(machine, now);
     let Some(own) = own else { return true };
-    others.into_iter().filter_map(|other| rank(other, now)).filter(|other| *other < own).count() < MAX_CREATIONS
+    let ahead = others.into_iter().filter_map(|other| rank(other, now)).filter(|other| *other < own);
+    ahead.take(MAX_CREATIONS).count() < MAX_CREATIONS
 }
 
 /// Returns whether the change from `old` to `new` allows another machine of the site to create its VM.

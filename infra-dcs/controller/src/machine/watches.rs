@@ -12,11 +12,10 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use manager::{Enqueuer, Manager, ObjectKey};
 
-use super::{MachineReconciler, MachineRecord, permits};
+use super::{MachineReconciler, permits, pool_difference::PoolDifference};
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSRemediation, GROUP},
     caches::Caches,
-    disks::readiness,
     remediation,
     site::FairReconciler,
 };
@@ -75,22 +74,12 @@ pub(super) fn map_owner(old: Option<&Machine>, new: Option<&Machine>) -> Vec<Obj
     vec![ObjectKey::of(machine).with_name(&reference.name)]
 }
 
-/// Maps a pool to the machines that wait for it or report its disks.
+/// Maps a pool to the machines that wait for what has changed, or report it.
 fn map_pool(caches: &Caches, old: Option<&DCSIpHostnamePool>, new: Option<&DCSIpHostnamePool>) -> Vec<ObjectKey> {
     let Some(pool) = new else { return Vec::new() };
-    // Provisioned machines only report the state of their disks; machines that are being deleted wait for their
-    // release.
-    let has_new_disk_state = |machine: &DCSMachine| {
-        let (record, vm) = (MachineRecord::from_machine(machine).unwrap_or_default(), machine.spec.vm_urn.as_deref());
-        let condition = |pool| record.ip().and_then(|ip| readiness::condition(pool, ip, vm));
-        condition(old) != condition(Some(pool))
-    };
+    let Some(difference) = PoolDifference::between(old, pool) else { return Vec::new() };
     let mut machines = caches.machines_of_pool(&ObjectKey::of(pool));
-    machines.retain(|machine| {
-        machine.spec.provider_id.is_none()
-            || machine.metadata.deletion_timestamp.is_some()
-            || has_new_disk_state(machine)
-    });
+    machines.retain(|machine| difference.affects(machine));
     keys(&machines)
 }
 

@@ -25,7 +25,7 @@ use crate::{
         pool::{PersistentDisk, PoolEntry},
     },
     caches::Caches,
-    ip_claims,
+    ip_claims::{self, IpClaim},
     machine::{DiskRequest, MachineRecord, types},
 };
 
@@ -97,8 +97,8 @@ impl Caches {
             .iter()
             .flat_map(|entry| entry.persistent_disk.iter().map(|disk| DiskKey::new(entry.ip(), disk.slot)));
         let keys: BTreeSet<DiskKey> = declared.chain(recorded.keys().cloned()).collect();
-        let holders = self.holders(pool);
-        keys.into_iter().map(|key| self.disk(pool, recorded, &holders, key)).collect()
+        let (holders, claims) = (self.holders(pool), ip_claims::from_pool(pool));
+        keys.into_iter().map(|key| self.disk(pool, recorded, &holders, claims.get(&key.ip), key)).collect()
     }
 
     /// Returns the machines that refer to a pool.
@@ -131,13 +131,18 @@ impl Caches {
         }
     }
 
-    fn disk(&self, pool: &DCSIpHostnamePool, recorded: &DiskRecords, holders: &[PoolMachine], key: DiskKey) -> Disk {
+    fn disk(
+        &self,
+        pool: &DCSIpHostnamePool,
+        recorded: &DiskRecords,
+        holders: &[PoolMachine],
+        claim: Option<&IpClaim>,
+        key: DiskKey,
+    ) -> Disk {
         let pool_name = pool.name_any();
         let entry = pool.spec.pool.iter().find(|entry| entry.ip() == key.ip);
         let declared = entry.and_then(|entry| entry.persistent_disk.iter().find(|disk| disk.slot == key.slot));
         let record = recorded.get(&key);
-        let claims = ip_claims::from_pool(pool);
-        let claim = claims.get(&key.ip);
         // Fall back to the machine's own record, because the record of the pool may have been lost.
         let holder = holders.iter().find(|holder| match claim {
             Some(claim) => claim.machine == holder.machine.name_any() && !claim.retained,

@@ -79,7 +79,7 @@ pub struct Facts<'a> {
     pub address_claim: Option<&'a IPAddressClaim>,
     /// Whether the management cluster has the kinds of IPAM providers.
     pub has_ipam: bool,
-    /// Addresses that the other machines of the pool use.
+    /// Addresses that the other machines of the pool use. Empty once this machine has an entry.
     pub recorded: RecordedAddresses,
     /// Whether the site has capacity to create the VM now.
     pub has_permit: bool,
