@@ -1,5 +1,7 @@
-//! Divides the workers of a controller between sites. The objects of one site, which may be slow, use at most half of
-//! the workers. Further objects of that site are enqueued when a worker becomes free.
+//! Divides the workers of a controller between sites, so that slow ones do not delay the others.
+//!
+//! A site gets another worker only while it uses fewer than are free. So one busy site uses half of the workers, two use
+//! a third each, and so on. Further objects of a site are enqueued when one of its workers becomes free.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -54,16 +56,23 @@ type SiteOf = Box<dyn Fn(&ObjectKey) -> Option<String> + Send + Sync>;
 pub struct FairReconciler<R> {
     controller: &'static str,
     reconciler: R,
-    workers: usize,
     site_of: SiteOf,
     sites: Arc<Queues>,
 }
 
 struct Queues {
-    /// Maximum number of objects of one site that are reconciled at the same time.
-    limit: usize,
+    /// Number of workers of the controller.
+    workers: usize,
     by_site: Mutex<HashMap<String, Queue>>,
     enqueuer: DeferredEnqueuer,
+}
+
+impl Queues {
+    /// Returns whether a site may use another worker.
+    fn has_room(&self, by_site: &HashMap<String, Queue>, site: &str) -> bool {
+        let free = self.workers.saturating_sub(by_site.values().map(|queue| queue.running).sum());
+        by_site.get(site).is_none_or(|queue| queue.running < free.max(1))
+    }
 }
 
 #[derive(Default)]
@@ -80,14 +89,13 @@ impl<R: Reconciler> FairReconciler<R> {
         workers: usize,
         site_of: impl Fn(&ObjectKey) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
-        let sites =
-            Queues { limit: workers.div_ceil(2), by_site: Mutex::default(), enqueuer: DeferredEnqueuer::default() };
-        Self { controller, reconciler, workers, site_of: Box::new(site_of), sites: Arc::new(sites) }
+        let sites = Queues { workers, by_site: Mutex::default(), enqueuer: DeferredEnqueuer::default() };
+        Self { controller, reconciler, site_of: Box::new(site_of), sites: Arc::new(sites) }
     }
 
     /// Adds the controller of this reconciler to the manager.
     pub fn register<K: CacheableResource>(self, manager: &mut Manager, primary: &Informer<K>) -> ControllerBuilder {
-        let (waiting, workers) = (self.enqueuer(), self.workers);
+        let (waiting, workers) = (self.enqueuer(), self.sites.workers);
         let controller = manager.controller(self.controller, primary, self, workers);
         let enqueuer = controller.enqueuer();
         waiting.set(move |key| enqueuer.enqueue(key));
@@ -120,8 +128,9 @@ struct WorkerSlot {
 impl WorkerSlot {
     fn acquire(sites: &Arc<Queues>, site: String, key: &ObjectKey) -> Result<Self, ReconcileError> {
         let mut by_site = sites.by_site.lock();
+        let has_room = sites.has_room(&by_site, &site);
         let queue = by_site.entry(site.clone()).or_default();
-        if queue.running >= sites.limit {
+        if !has_room {
             if !queue.waiting.contains(key) {
                 queue.waiting.push_back(key.clone());
             }
@@ -137,8 +146,9 @@ impl WorkerSlot {
 impl Drop for WorkerSlot {
     fn drop(&mut self) {
         let mut by_site = self.sites.by_site.lock();
-        let Some(queue) = by_site.get_mut(&self.site) else { return };
-        queue.running -= 1;
+        by_site.entry(self.site.clone()).and_modify(|queue| queue.running -= 1);
+        let has_room = self.sites.has_room(&by_site, &self.site);
+        let Some(queue) = by_site.get_mut(&self.site).filter(|_| has_room) else { return };
         let next = queue.waiting.pop_front();
         if queue.running == 0 && next.is_none() {
             by_site.remove(&self.site);
@@ -147,5 +157,31 @@ impl Drop for WorkerSlot {
         if let Some(next) = next {
             self.sites.enqueuer.enqueue(next);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes all the workers that a site gets.
+    fn take(sites: &Arc<Queues>, site: &str) -> Vec<WorkerSlot> {
+        let key = ObjectKey::new(site, "m");
+        (0..100).map_while(|_| WorkerSlot::acquire(sites, site.to_owned(), &key).ok()).collect()
+    }
+
+    #[test]
+    fn slow_sites_leave_workers_to_the_others() {
+        let sites = Arc::new(Queues { workers: 20, by_site: Mutex::default(), enqueuer: DeferredEnqueuer::default() });
+        let enqueued = Arc::new(Mutex::new(Vec::new()));
+        let list = Arc::clone(&enqueued);
+        sites.enqueuer.set(move |key| list.lock().push(key.namespace));
+        let [mut first, second, third] = ["first", "second", "third"].map(|site| take(&sites, site));
+        assert_eq!([first.len(), second.len(), third.len()], [10, 5, 3]);
+
+        first.truncate(6);
+        assert!(enqueued.lock().is_empty(), "the site still has more than its share");
+        first.truncate(5);
+        assert_eq!(*enqueued.lock(), ["first"]);
     }
 }
