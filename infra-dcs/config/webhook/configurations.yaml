@@ -49,6 +49,10 @@ webhooks:
     apiVersions: [v1beta1]
     operations: [CREATE, UPDATE]
     resources: [dcsmachines]
+  # Only the spec is validated, and most writes are records of the provider in annotations.
+  matchConditions:
+  - name: spec-may-differ
+    expression: request.operation != 'UPDATE' || object.?spec != oldObject.?spec
   sideEffects: None
 - name: validation.dcsmachinetemplate.infrastructure.cluster.x-k8s.io
   admissionReviewVersions: [v1]
@@ -79,6 +83,10 @@ webhooks:
     apiVersions: [v1beta1]
     operations: [CREATE, UPDATE, DELETE]
     resources: [dcsiphostnamepools]
+  # Each claim would send the whole pool twice.
+  matchConditions:
+  - name: spec-may-differ
+    expression: request.operation != 'UPDATE' || object.?spec != oldObject.?spec
   sideEffects: None
 - name: validation.dcsremediation.infrastructure.cluster.x-k8s.io
   admissionReviewVersions: [v1]
