@@ -137,6 +137,8 @@ pub async fn client(kubeconfig: &Path) -> Result<Client> {
     let config = Kubeconfig::read_from(kubeconfig)?;
     let mut config = Config::from_custom_kubeconfig(config, &kube::config::KubeConfigOptions::default()).await?;
     config.read_timeout = Some(Duration::from_secs(30));
+    // Otherwise the time that a connection was idle counts for its next request.
+    config.reset_reader_on_write = true;
     Client::try_from(config).context("cannot create a client")
 }
 
