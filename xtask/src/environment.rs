@@ -230,11 +230,12 @@ pub fn bench_fleet(fleet: &Fleet, progress: &Progress) -> Result<ExitCode> {
     Err(e2e.exec()).context("cannot start the measurement")
 }
 
-/// Measures many machines at one site. Replaces this process.
+/// Measures the creation of many machines. Replaces this process.
 pub fn bench_dcs(dcs: &Dcs, progress: &Progress) -> Result<ExitCode> {
-    let prepared = prepare(dcs.peers.assets.as_deref(), Build::Release, progress)?;
+    let prepared = prepare_processes(dcs.peers.assets.as_deref(), Build::Release, progress)?;
     let mut e2e = prepared.e2e();
-    e2e.arg("dcs").args(dcs.options.arguments());
+    // The API server limits the rate of new machines. Fewer garbage collections leave more CPU time for that.
+    e2e.env("GOGC", "400").arg("dcs").args(dcs.options.arguments());
     Err(e2e.exec()).context("cannot start the measurement")
 }
 

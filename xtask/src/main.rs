@@ -122,7 +122,7 @@ struct Bench {
 enum BenchOf {
     /// Measure many clusters with memory guests, from creation to deletion. Does not require root
     Fleet(Fleet),
-    /// Measure the creation of many machines at one site with memory guests. Does not require root
+    /// Measure the creation of many machines at one or more sites with memory guests. Does not require root
     Dcs(Dcs),
 }
 

@@ -1,32 +1,28 @@
-//! `cargo xtask bench dcs`: measures the creation of many machines at once at one site.
+//! `cargo xtask bench dcs`: measures the creation of many machines at once, and what they cost afterwards.
 //!
-//! The site answers each request after 100 ms and clones a VM in 10 s, and the adapter limits its requests as by default.
-//! With `--dead-site`, another cluster has a tenth as many machines at a site that stops answering before. Compare both
-//! runs: the other site must not delay these machines.
+//! Each site is a simulator of its own. It answers each request after 100 ms and clones a VM in 10 s, and the adapter
+//! limits its requests as by default. Compare runs with and without `--dead-site` or `--slow-site`: the additional site
+//! must not delay the machines of the others.
 
 use std::{
     fs,
     net::Ipv4Addr,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result};
+use cluster_api::v1beta2::Machine;
 use jiff::Timestamp;
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::{
+    Api, ResourceExt,
+    api::{DeleteParams, ListParams, Patch, PatchParams},
+};
 use reqwest::Method;
 use serde_json::json;
-use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
-};
 use xtask::{dcs_bench::Options, paths, progress::Progress};
 
 use crate::{
-    cluster::Shape,
+    cluster::{NAMESPACE, Shape},
     demo,
     environment::{Environment, Inputs, Setup},
     fleet::{Spread, add_capacity},
@@ -34,107 +30,241 @@ use crate::{
     measure::{self, Usage},
     network::{Guests, Network},
     scenarios::steps,
-    site, tree,
+    site::{self, Site},
+    tree, wait,
 };
 
 /// Timeout for the creation of all machines.
 const TIMEOUT: Duration = Duration::from_secs(3 * 60 * 60);
+/// Time without new available machines after which broken Machines are searched.
+const STALL: Duration = Duration::from_secs(60);
+/// Time after which a site that works answers.
+const LATENCY: Duration = Duration::from_millis(100);
+/// Time after which a slow site answers. It is too short for the site to count as unavailable.
+const SLOW: Duration = Duration::from_secs(4);
+
+/// A site with its clusters.
+struct Location {
+    id: String,
+    network: Network,
+    /// Each cluster with the number of workers that are added to it.
+    clusters: Vec<(Shape, u16)>,
+    /// Delay of the answers if the site is slow or dead.
+    fault: Option<Duration>,
+}
+
+impl Location {
+    /// Returns the site with this number. The one after those that work has the fault.
+    fn new(number: u16, options: &Options) -> Result<Self> {
+        let (network, version) = (Network::new(Guests::Memory)?, demo::pinned_version()?);
+        let all = options.sites * options.clusters;
+        let cluster = |index: u16| {
+            let position = (number * options.clusters + index) % all;
+            let added = options.machines / all + u16::from(position < options.machines % all);
+            let shape = Shape::new(&format!("s{number}c{index}"), version.clone(), network);
+            (Shape { index, control_plane: 1, workers: 1, ..shape }, added)
+        };
+        Ok(Self {
+            id: format!("5A1C0D{number:02X}"),
+            network,
+            clusters: (0..options.clusters).map(cluster).collect(),
+            fault: (number == options.sites).then_some(if options.dead_site { TIMEOUT } else { SLOW }),
+        })
+    }
+
+    async fn setup(&self, inputs: &Inputs, options: &Options) -> Result<Setup> {
+        let mut inventory = site::default_inventory(&inputs.binaries).await?;
+        inventory["id"] = json!(self.id);
+        add_capacity(&mut inventory, self.clusters.iter().map(|(_, added)| 2 * usize::from(*added) + 10).sum())?;
+        let balancers = self.clusters.iter().map(|(shape, _)| shape.balancer()).collect();
+        // With its default, core overloads an API server on few cores: its cache lags, and most of its writes conflict.
+        let core_arguments = vec!["--machine-concurrency=4".to_owned()];
+        Ok(Setup {
+            balancers,
+            core_arguments,
+            inventory: Some(inventory),
+            real_time: !options.fast,
+            ..Setup::default()
+        })
+    }
+}
 
 /// Runs the benchmark, prints the results and saves them.
 pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Result<()> {
-    let network = Network::new(Guests::Memory)?;
-    let cluster = |index: u16, name: &str| {
-        let version = demo::pinned_version()?;
-        anyhow::Ok(Shape { index, control_plane: 1, workers: 1, ..Shape::new(name, version, network) })
+    let first = Location::new(0, options)?;
+    let setup = first.setup(inputs, options).await?;
+    let mut environment = Environment::start("dcs-bench", first.network, inputs, &setup, progress).await?;
+    let mut sites = vec![(first, environment.site.share())];
+    let measured = async {
+        for number in 1..options.sites + u16::from(options.dead_site || options.slow_site) {
+            let (location, dir) = (Location::new(number, options)?, environment.dir.join(format!("site-{number}")));
+            fs::create_dir_all(dir.join("logs"))?;
+            let site = Site::start(&location.network, inputs, &dir, &location.setup(inputs, options).await?).await?;
+            sites.push((location, site));
+        }
+        prepare(&mut environment, &sites, options, progress).await?;
+        let mut text = measure_creation(&mut environment, &sites, options, progress).await?;
+        if options.idle > 0 {
+            text += &measure_idle(&mut environment, &sites, options.idle, progress).await?;
+        }
+        Ok(text)
     };
-    let shapes = [cluster(0, "bench")?, cluster(1, "dead")?];
-    let mut inventory = site::default_inventory(&inputs.binaries).await?;
-    add_capacity(&mut inventory, 2 * usize::from(options.machines) + 10)?;
-    let balancers = shapes.iter().map(Shape::balancer).collect();
-    let setup = Setup { balancers, inventory: Some(inventory), real_time: true, ..Setup::default() };
-    let mut environment = Environment::start("dcs-bench", network, inputs, &setup, progress).await?;
     let result = tokio::select! {
-        result = measure(&mut environment, &shapes, options, progress) => result,
+        result = measured => result,
         () = ::process::wait_for_termination() => Err(anyhow::anyhow!("interrupted")),
     };
     environment.stop().await;
+    for process in sites.iter_mut().filter_map(|(_, site)| site.process.as_mut()) {
+        process.stop().await;
+    }
     let text = result?;
     let dir = paths::target().join("bench");
     fs::create_dir_all(&dir)?;
-    let dead = if options.dead_site { "-dead-site" } else { "" };
-    let file = dir.join(format!("dcs-{}{dead}.txt", options.machines));
+    let file = dir.join(options.file_name());
     fs::write(&file, &text).with_context(|| format!("cannot write {}", file.display()))?;
     println!("\n{text}\nsaved in {}", file.display());
     Ok(())
 }
 
-async fn measure(
+/// Creates all clusters with one worker, and then sets the latency of the sites.
+async fn prepare(
     environment: &mut Environment,
-    [shape, dead]: &[Shape; 2],
+    sites: &[(Location, Site)],
+    options: &Options,
+    progress: &Progress,
+) -> Result<()> {
+    for (location, site) in sites {
+        for (shape, added) in &location.clusters {
+            create(environment, shape, 1 + added, &location.id, site).await?;
+        }
+    }
+    for (shape, _) in sites.iter().flat_map(|(location, _)| &location.clusters) {
+        steps::available(environment, shape, progress).await?;
+    }
+    for (location, site) in sites {
+        if let Some(delay) = location.fault.or((!options.fast).then_some(LATENCY)) {
+            site.request(Method::PUT, "latency", &json!({"deployMs": 10_000})).await?;
+            let fault = json!({"listener": "vrm", "fault": {"delay": {"ms": delay.as_millis()}}});
+            site.request(Method::POST, "faults", &fault).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn measure_creation(
+    environment: &mut Environment,
+    sites: &[(Location, Site)],
     options: &Options,
     progress: &Progress,
 ) -> Result<String> {
-    let machines = options.machines;
-    if options.dead_site {
-        let proxy = Proxy::start(environment.network.site).await?;
-        create(environment, dead, 1 + machines / 10, Some(proxy.port), progress).await?;
-        scale(environment, dead, machines / 10, progress).await?;
-        proxy.is_dead.store(true, Ordering::Relaxed);
-    }
-    create(environment, shape, 1 + machines, None, progress).await?;
-    let latency = json!({"deployMs": 10_000});
-    environment.site.request(Method::PUT, "latency", &latency).await?;
-    let delay = json!({"listener": "vrm", "fault": {"delay": {"ms": 100}}});
-    environment.site.request(Method::POST, "faults", &delay).await?;
-    environment.site.request(Method::POST, "counters/reset", &json!({})).await?;
-
+    take_requests(sites).await?;
     let (started, before) = (Timestamp::now(), measure::processes(environment)?);
-    let took = scale(environment, shape, machines, progress).await?;
-    let calls = environment.site.control("counters").await?;
-    let provisioned = provisioned_after(environment, shape, started).await?;
+    let api = tree::api(&environment.management.client, NAMESPACE, tree::MACHINE_DEPLOYMENT);
+    // The site with the fault is the first, so that its machines get all the workers that they may have.
+    for (shape, added) in sites.iter().rev().flat_map(|(location, _)| &location.clusters) {
+        let patch = Patch::Merge(json!({"spec": {"replicas": 1 + added}}));
+        api.patch(&format!("{}-md-0", shape.name), &PatchParams::default(), &patch).await?;
+    }
+    let clusters = working(sites).flat_map(|(location, _)| &location.clusters);
+    let names: Vec<_> = clusters.map(|(shape, _)| shape.name.as_str()).collect();
+    let measured = ListParams::default().labels(&format!("cluster.x-k8s.io/cluster-name in ({})", names.join(",")));
+    let stage = progress.stage(format!("{} machines", options.machines));
+    let (mut last, mut since) = (0, Instant::now());
+    // Polling the list of all Machines would cost the API server more than their creation.
+    wait::until(TIMEOUT, async || {
+        environment.check_processes()?;
+        let deployments = api.list(&measured).await?.items;
+        let counts = deployments.iter().filter_map(|found| found.data["status"]["availableReplicas"].as_u64());
+        let added: u64 = counts.map(|available| available.saturating_sub(1)).sum();
+        if added != last {
+            (last, since) = (added, Instant::now());
+        } else if since.elapsed() > STALL {
+            replace_broken(environment, progress).await?;
+            since = Instant::now();
+        }
+        let state = format!("{added} are available");
+        stage.detail(&state);
+        Ok(wait::met(added == u64::from(options.machines), || state))
+    })
+    .await?;
+    stage.done("available");
+    let took = Timestamp::now().duration_since(started).as_secs();
+    let (requests, refused) = take_requests(sites).await?;
+    let provisioned = provisioned_after(environment, &measured, started).await?;
     let Spread { p50, p99, max } = Spread::of(&provisioned).context("no machine was created")?;
-    let used = measure::used_since(&before, &measure::processes(environment)?);
     let mut text = format!(
-        "{machines} machines: available after {:.0} s\nVM provisioned after: median {p50:.0} s, p99 {p99:.0} s, last {max:.0} s\n\
-         requests to the site: {} ({} refused)\n",
-        took.as_secs_f64(),
-        calls["calls"],
-        calls["refused"],
+        "{} machines: available after {took} s\n\
+         VM provisioned after: median {p50:.0} s, p99 {p99:.0} s, last {max:.0} s\n\
+         requests to the sites: {requests} ({refused} refused)\n",
+        options.machines,
     );
-    for (name, Usage { cpu_seconds, peak_mib, .. }) in &used {
+    for (name, Usage { cpu_seconds, peak_mib, .. }) in measure::used_since(&before, &measure::processes(environment)?) {
         text.push_str(&format!("  {name:<22} peak {peak_mib:>5.1} MiB; {cpu_seconds:>6.1} s CPU\n"));
     }
+    Ok(text)
+}
 
-    let stage = progress.stage(format!("no changes for {} s", options.idle));
+/// Deletes Machines without their `KubeadmConfig`, as a health check would. While the API server is overloaded, core
+/// sometimes deletes the objects of a Machine that it has just created.
+async fn replace_broken(environment: &Environment, progress: &Progress) -> Result<()> {
+    let api: Api<Machine> = Api::namespaced(environment.management.client.clone(), NAMESPACE);
+    for machine in api.list(&ListParams::default()).await? {
+        let config = machine.conditions().iter().find(|condition| condition.type_ == "BootstrapConfigReady");
+        if config.is_some_and(|config| config.reason == "ObjectDoesNotExist") && !machine.is_deleting() {
+            progress.line(format!("    replacing Machine {}, which has no KubeadmConfig", machine.name_any()));
+            api.delete(&machine.name_any(), &DeleteParams::default()).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn measure_idle(
+    environment: &mut Environment,
+    sites: &[(Location, Site)],
+    seconds: u32,
+    progress: &Progress,
+) -> Result<String> {
+    let stage = progress.stage(format!("no changes for {seconds} s"));
     // Boot media are removed after the nodes have joined.
     tokio::time::sleep(Duration::from_secs(60)).await;
-    environment.site.request(Method::POST, "counters/reset", &json!({})).await?;
+    take_requests(sites).await?;
     let before = measure::processes(environment)?;
-    tokio::time::sleep(Duration::from_secs(options.idle.into())).await;
+    tokio::time::sleep(Duration::from_secs(seconds.into())).await;
     environment.check_processes()?;
-    let calls = environment.site.control("counters").await?;
-    let used = measure::used_since(&before, &measure::processes(environment)?);
+    let (requests, _) = take_requests(sites).await?;
     stage.done("");
-    text.push_str(&format!("\n{} s without changes: {} requests to the site\n", options.idle, calls["calls"]));
-    for (name, usage) in &used {
-        let load = usage.cpu_seconds * 1000.0 / f64::from(options.idle.max(1));
+    let mut text = format!("\n{seconds} s without changes: {requests} requests to the sites\n");
+    for (name, usage) in measure::used_since(&before, &measure::processes(environment)?) {
+        let load = usage.cpu_seconds * 1000.0 / f64::from(seconds);
         text.push_str(&format!("  {name:<22} {:>5.1} MiB; {load:>5.1} mCPU\n", usage.resident_mib));
     }
     Ok(text)
 }
 
-/// Creates a cluster with one worker, and a pool for this number of workers. `port` replaces that of the site.
-async fn create(
-    environment: &mut Environment,
-    shape: &Shape,
-    workers: u16,
-    port: Option<u16>,
-    progress: &Progress,
-) -> Result<()> {
+fn working(sites: &[(Location, Site)]) -> impl Iterator<Item = &(Location, Site)> {
+    sites.iter().filter(|(location, _)| location.fault.is_none())
+}
+
+/// Returns the number of all requests to the sites that work since the last call, and that of the refused ones.
+async fn take_requests(sites: &[(Location, Site)]) -> Result<(u64, u64)> {
+    let (mut requests, mut refused) = (0, 0);
+    for (_, site) in working(sites) {
+        let counters = site.control("counters").await?;
+        site.request(Method::POST, "counters/reset", &json!({})).await?;
+        requests += counters["calls"].as_u64().context("the site does not count requests")?;
+        refused += counters["refused"].as_u64().context("the site does not count refusals")?;
+    }
+    Ok((requests, refused))
+}
+
+/// Applies a cluster at the site with this ID, with a pool for this number of workers.
+async fn create(environment: &Environment, shape: &Shape, workers: u16, id: &str, site: &Site) -> Result<()> {
     let mut objects = shape.objects()?;
     for object in &mut objects {
-        if let (Some(port), "Secret") = (port, object["kind"].as_str().unwrap_or_default()) {
-            object["stringData"]["endpoint"] = json!(format!("https://127.0.0.1:{port}"));
+        match object["kind"].as_str() {
+            Some("Secret") => object["stringData"]["caBundle"] = json!(fs::read_to_string(&site.ca)?),
+            Some("DCSCluster") => object["spec"]["site"] = json!(id),
+            _ => {}
         }
         if object["metadata"]["name"] != format!("{}-worker-pool", shape.name) {
             continue;
@@ -154,33 +284,20 @@ async fn create(
         }
     }
     // kubectl's client-side apply stores a copy of the pool in an annotation, which has no room for 1,000 entries.
-    environment.management.apply(&manifests::list(&objects)).await?;
-    steps::available(environment, shape, progress).await.map(drop)
+    environment.management.apply(&manifests::list(&objects)).await
 }
 
 /// Returns an address that no cluster of the published size uses.
 fn address(shape: &Shape, number: u16) -> Ipv4Addr {
-    let [third, fourth] = (number + 0x4000 * (1 + shape.index)).to_be_bytes();
+    let [third, fourth] = (0x4000 + 0x800 * shape.index + number).to_be_bytes();
     shape.network.address(third, fourth)
 }
 
-/// Adds workers, and waits until they are available. Returns the duration.
-async fn scale(environment: &mut Environment, shape: &Shape, added: u16, progress: &Progress) -> Result<Duration> {
-    let started = Instant::now();
-    let shape = Shape { workers: 1 + u32::from(added), ..shape.clone() };
-    let api = tree::api(&environment.management.client, &shape.namespace, tree::MACHINE_DEPLOYMENT);
-    let patch = Patch::Merge(json!({"spec": {"replicas": shape.workers}}));
-    api.patch(&format!("{}-md-0", shape.name), &PatchParams::default(), &patch).await?;
-    steps::available_within(environment, &shape, TIMEOUT, progress).await?;
-    Ok(started.elapsed())
-}
-
 /// Returns the seconds until each VM that was created after `started` was provisioned.
-async fn provisioned_after(environment: &Environment, shape: &Shape, started: Timestamp) -> Result<Vec<f64>> {
-    let api = tree::api(&environment.management.client, &shape.namespace, tree::DCS_MACHINE);
-    let label = format!("cluster.x-k8s.io/cluster-name={}", shape.name);
+async fn provisioned_after(environment: &Environment, machines: &ListParams, started: Timestamp) -> Result<Vec<f64>> {
+    let api = tree::api(&environment.management.client, NAMESPACE, tree::DCS_MACHINE);
     let mut seconds = Vec::new();
-    for machine in api.list(&ListParams::default().labels(&label)).await?.items {
+    for machine in api.list(machines).await?.items {
         let conditions = machine.data["status"]["conditions"].as_array().cloned().unwrap_or_default();
         let condition = conditions.iter().find(|condition| condition["type"] == "VMProvisioned");
         let time = condition.and_then(|condition| condition["lastTransitionTime"].as_str()).unwrap_or_default();
@@ -190,40 +307,4 @@ async fn provisioned_after(environment: &Environment, shape: &Shape, started: Ti
         }
     }
     Ok(seconds)
-}
-
-/// Forwards connections to the site until it is dead. Then it accepts them, but does not answer.
-struct Proxy {
-    port: u16,
-    is_dead: Arc<AtomicBool>,
-}
-
-impl Proxy {
-    async fn start(site: u16) -> Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (port, is_dead) = (listener.local_addr()?.port(), Arc::new(AtomicBool::new(false)));
-        let state = is_dead.clone();
-        tokio::spawn(async move {
-            while let Ok((mut client, _)) = listener.accept().await {
-                let state = state.clone();
-                tokio::spawn(async move {
-                    let dies = async {
-                        while !state.load(Ordering::Relaxed) {
-                            tokio::time::sleep(Duration::from_millis(100)).await;
-                        }
-                    };
-                    let forward = async {
-                        let mut site = TcpStream::connect((Ipv4Addr::LOCALHOST, site)).await?;
-                        copy_bidirectional(&mut client, &mut site).await
-                    };
-                    tokio::select! {
-                        _ = forward => return,
-                        () = dies => {}
-                    }
-                    tokio::time::sleep(TIMEOUT).await;
-                });
-            }
-        });
-        Ok(Self { port, is_dead })
-    }
 }

@@ -60,6 +60,8 @@ pub struct Setup {
     pub inventory: Option<Value>,
     /// Whether the site of memory guests is as slow as a real one, and its requests are limited.
     pub real_time: bool,
+    /// Further arguments of core Cluster API.
+    pub core_arguments: Vec<String>,
     /// Site of another environment to use instead of a new one.
     pub site: Option<Site>,
 }
@@ -142,7 +144,7 @@ impl Environment {
             managers: Vec::new(),
         };
         for provider in ALL {
-            let installed = environment.launcher().manager(provider, environment.arguments(provider)).await?;
+            let installed = environment.launcher().manager(provider, environment.arguments(provider, setup)).await?;
             let process = installed.start()?;
             environment.managers.push((installed, process));
         }
@@ -169,9 +171,15 @@ impl Environment {
     }
 
     /// Arguments that a manager needs in addition to those of its Deployment.
-    fn arguments(&self, provider: Provider) -> Vec<String> {
+    fn arguments(&self, provider: Provider, setup: &Setup) -> Vec<String> {
         let socket = format!("--adapter-socket={}", site::adapter_socket(&self.dir).display());
-        if provider == DCS { vec![socket] } else { Vec::new() }
+        if provider == DCS {
+            vec![socket]
+        } else if provider == CORE {
+            setup.core_arguments.clone()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Directory of the logs.
