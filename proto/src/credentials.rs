@@ -24,6 +24,8 @@ pub struct Credentials {
     pub insecure_skip_tls_verify: bool,
     /// Share for boot media, unless they are uploaded to datastores.
     pub media_share: Option<MediaShare>,
+    /// Profile of the site for the adapter; empty if there is none.
+    pub profile: String,
     /// Earliest time for the next login after a refusal, in seconds since 1970; 0 for no limit.
     pub not_before: i64,
     /// Resource version of the Secret. After a refusal, a changed Secret is tried at once.
@@ -116,6 +118,7 @@ impl Credentials {
             ca_bundle: text("caBundle")?.map(|text| text.to_string()).unwrap_or_default(),
             insecure_skip_tls_verify,
             media_share,
+            profile: text("profile")?.map(|text| text.to_string()).unwrap_or_default(),
             not_before: 0,
             version,
         })
@@ -150,6 +153,7 @@ impl From<&Credentials> for OpenSessionRequest {
             not_before: credentials.not_before,
             credentials_version: credentials.version.clone(),
             media_share: credentials.media_share.clone(),
+            profile: credentials.profile.clone(),
         }
     }
 }

@@ -5,19 +5,21 @@ pub mod create;
 
 use std::{
     fmt, fs,
-    io::{self, Write},
+    io::{self, BufRead, Write},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use dcs_proto::{
     MachineError,
     credentials::Credentials,
     v1::{GetSiteRequest, OpenSessionRequest},
 };
-use serde_json::Value;
+use jiff::{SignedDuration, Timestamp};
+use serde::Serialize;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -28,6 +30,16 @@ use crate::{
 
 /// Number of hosts that are connected to at the same time.
 const CONCURRENT_HOSTS: usize = 16;
+/// Tolerated difference between the clock of the site and that of the adapter.
+const CLOCK_LIMIT: SignedDuration = SignedDuration::from_secs(60);
+
+/// Format of the output of a command.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Output {
+    Text,
+    /// As `kubectl basalt` reads it
+    Json,
+}
 
 /// Options of `check`.
 #[derive(Args)]
@@ -38,11 +50,17 @@ pub struct Options {
     /// Port on which the hosts of the site receive boot data
     #[arg(long, default_value_t = 8443)]
     upload_port: u16,
-    /// Also create a VM, start it with a boot medium, and delete both. Reports which steps work at the site
+    /// Also create a VM, start it with a boot medium and volumes, and delete them. Reports which steps work at the site
     #[arg(long)]
     create: bool,
     #[command(flatten)]
     trial: TrialOptions,
+    /// Save what --create found in this file. The adapter reads it from the key `profile` of the Secret
+    #[arg(long, value_name = "FILE", requires = "create")]
+    save_profile: Option<PathBuf>,
+    /// Format of the output
+    #[arg(short, long, value_enum, default_value = "text")]
+    output: Output,
 }
 
 /// Options of `check --create`.
@@ -54,10 +72,13 @@ pub struct TrialOptions {
     /// Datastore for --create [default: that of the VM template]
     #[arg(long, value_name = "NAME", requires = "create")]
     pub datastore: Option<String>,
+    /// VM folder for --create [default: that of the VM template]
+    #[arg(long, value_name = "NAME", requires = "create")]
+    pub folder: Option<String>,
 }
 
 /// Severity of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Severity {
     /// The site meets the requirement.
     Ok,
@@ -68,7 +89,7 @@ pub enum Severity {
 }
 
 /// Result of one check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// Severity.
     pub severity: Severity,
@@ -100,20 +121,38 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
     let request = read_secret(&options.secret)?;
     let plan =
         if options.create { "Then a VM is created, started and deleted." } else { "Nothing is created or changed." };
-    print(&format!("Checking {}. {plan}", request.endpoint));
-    let mut problems = 0;
+    let is_text = options.output == Output::Text;
+    if is_text {
+        print(&format!("Checking {}. {plan}", request.endpoint));
+    }
+    let mut all = Vec::new();
     let mut report = |finding: Finding| {
-        print(&finding);
-        problems += usize::from(finding.severity == Severity::Problem);
+        if is_text {
+            print(&finding);
+        }
+        all.push(finding);
     };
     let service = Service::new(sessions);
+    // The trial replaces the profile, also an invalid one.
+    let request = if options.create { OpenSessionRequest { profile: String::new(), ..request } } else { request };
     let found = findings(&service.sessions, request.clone(), options.upload_port).await;
     let is_usable = found.len() > 1;
     found.into_iter().for_each(&mut report);
+    let mut profile = None;
     if options.create && is_usable {
-        create::run(&service, request, &options.trial, report).await;
+        profile = create::run(&service, request, &options.trial, &mut report).await.map(|found| found.to_string());
     }
-    Ok(problems)
+    if let Some(profile) = &profile {
+        report(Finding::new(Severity::Ok, "profile", profile));
+    }
+    if !is_text {
+        print(&json!({"findings": all, "profile": profile}));
+    }
+    if let Some(path) = &options.save_profile {
+        let profile = profile.ok_or_else(|| format!("{} was not written, because the check failed", path.display()))?;
+        fs::write(path, profile + "\n").map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    }
+    Ok(all.iter().filter(|finding| finding.severity == Severity::Problem).count())
 }
 
 /// Prints a line. The reader may have closed the output, but the check must still delete what it created.
@@ -122,9 +161,20 @@ fn print(line: &impl fmt::Display) {
 }
 
 fn read_secret(path: &Path) -> Result<OpenSessionRequest, String> {
-    let text = if path.as_os_str() == "-" { io::read_to_string(io::stdin()) } else { fs::read_to_string(path) };
+    let text = if path.as_os_str() == "-" { read_document(io::stdin().lock()) } else { fs::read_to_string(path) };
     let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     parse_secret(&text).map_err(|problem| format!("{}: {problem}", path.display()))
+}
+
+/// Reads until the end of the input, or of a first line that is a whole Secret in JSON. The input of `kubectl basalt`
+/// remains open, because not every API server forwards its end.
+fn read_document(mut input: impl BufRead) -> io::Result<String> {
+    let mut text = String::new();
+    input.read_line(&mut text)?;
+    if !serde_json::from_str::<Value>(&text).is_ok_and(|document| document["kind"] == "Secret") {
+        input.read_to_string(&mut text)?;
+    }
+    Ok(text)
 }
 
 /// Parses the first Secret of a manifest, or of the output of `kubectl get secret --output yaml`.
@@ -149,12 +199,15 @@ pub async fn findings(sessions: &Sessions, request: OpenSessionRequest, upload_p
         Ok((_, session)) => session,
         Err(error) => return vec![Finding::new(Severity::Problem, "login", error.to_string())],
     };
-    let mut found = vec![Finding::new(Severity::Ok, "login", format!("as {user}"))];
+    let grant = session.vrm.grant().await;
+    let validity = grant.validity.map(|time| format!(", valid for {} s", time.as_secs())).unwrap_or_default();
+    let mut found = vec![Finding::new(Severity::Ok, "login", format!("as {user}{validity}")), rights(&grant.roles)];
     let mut add = |subject: &str, result: Result<Vec<Finding>, MachineError>| match result {
         Ok(findings) => found.extend(findings),
         Err(error) => found.push(Finding::new(Severity::Problem, subject, error.to_string())),
     };
     add("site", release(&session).await);
+    add("clock", Ok(vec![clock(session.vrm.time().await, Timestamp::now())]));
     add("VM templates", templates(&session).await);
     add("compute clusters", compute_clusters(&session).await);
     add("datastores", datastores(&session).await);
@@ -163,10 +216,44 @@ pub async fn findings(sessions: &Sessions, request: OpenSessionRequest, upload_p
     found
 }
 
+/// Checks the roles of the user. A role that a site defines itself may be sufficient too.
+fn rights(roles: &[String]) -> Finding {
+    if roles.iter().any(|role| role.eq_ignore_ascii_case("administrator")) {
+        return Finding::new(Severity::Ok, "rights", "the user has the role administrator");
+    }
+    let reported = if roles.is_empty() { "no role".to_owned() } else { roles.join(", ") };
+    let message = format!("the site reports {reported} instead of administrator; --create shows if that is sufficient");
+    Finding::new(Severity::Warning, "rights", message)
+}
+
 async fn release(session: &Session) -> Result<Vec<Finding>, MachineError> {
     let site = site(session, GetSiteRequest::default()).await?;
-    let version = if site.version.is_empty() { "unknown".to_owned() } else { site.version };
-    Ok(vec![Finding::new(Severity::Ok, "site", format!("{} ({}), version {version}", site.name, site.id))])
+    let version = if site.version.is_empty() { "unknown" } else { &site.version };
+    let mut found = vec![Finding::new(Severity::Ok, "site", format!("{} ({}), version {version}", site.name, site.id))];
+    found.extend(session.profile.as_ref().map(|profile| {
+        if profile.site_version == site.version {
+            return Finding::new(Severity::Ok, "profile", profile.to_string());
+        }
+        let message = "is ignored, because the site has another version now; save a new one with --create";
+        Finding::new(Severity::Warning, "profile", message)
+    }));
+    Ok(found)
+}
+
+/// Compares the time of the site with the own one. VMs start with the time of the site.
+fn clock(time: Option<Timestamp>, now: Timestamp) -> Finding {
+    let Some(difference) = time.map(|time| time.duration_since(now)) else {
+        return Finding::new(Severity::Warning, "clock", "cannot be compared: the responses of the site have no date");
+    };
+    if difference.abs() <= CLOCK_LIMIT {
+        return Finding::new(Severity::Ok, "clock", "agrees with that of the adapter");
+    }
+    let direction = if difference.is_negative() { "behind" } else { "ahead of" };
+    let message = format!(
+        "is {} s {direction} that of the adapter, so that new certificates may not be valid yet; use NTP for both",
+        difference.abs().as_secs()
+    );
+    Finding::new(Severity::Warning, "clock", message)
 }
 
 /// Returns one finding with the names of a list, or a problem if it is empty.
@@ -205,9 +292,12 @@ async fn compute_clusters(session: &Session) -> Result<Vec<Finding>, MachineErro
     Ok(found)
 }
 
+async fn list_datastores(session: &Session) -> Result<Vec<wire::Datastore>, MachineError> {
+    session.vrm.list(&format!("{}/datastores", session.site_path), &[], "datastores").await
+}
+
 async fn datastores(session: &Session) -> Result<Vec<Finding>, MachineError> {
-    let path = format!("{}/datastores", session.site_path);
-    let listed: Vec<wire::Datastore> = session.vrm.list(&path, &[], "datastores").await?;
+    let listed = list_datastores(session).await?;
     let mut found: Vec<Finding> = listed
         .iter()
         .map(|store| {
@@ -287,6 +377,27 @@ mod tests {
             let read = (request.endpoint.as_str(), request.user.as_str(), request.key.as_str());
             assert_eq!(read, ("https://10.0.0.1:7443", "capi", "secret"));
         }
+    }
+
+    #[test]
+    fn does_not_wait_for_the_end_of_the_input_after_a_whole_secret() {
+        let line = "{\"kind\": \"Secret\"}\n";
+        assert_eq!(read_document(format!("{line}rest").as_bytes()).unwrap(), line);
+        for text in ["{\n\"kind\": \"Secret\"}\n", "kind: Secret\nstringData: {}\n"] {
+            assert_eq!(read_document(text.as_bytes()).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn warns_of_a_wrong_clock() {
+        let now = Timestamp::UNIX_EPOCH;
+        let found = |seconds| clock(Some(now + SignedDuration::from_secs(seconds)), now);
+        assert_eq!(
+            [2, 300, -300].map(|seconds| found(seconds).severity),
+            [Severity::Ok, Severity::Warning, Severity::Warning]
+        );
+        assert!(found(-300).message.starts_with("is 300 s behind"));
+        assert_eq!(clock(None, now).severity, Severity::Warning);
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub mod fault;
 pub mod iso;
 pub mod metrics;
 pub mod orphans;
+pub mod profile;
 pub mod server;
 pub mod service;
 pub mod session;

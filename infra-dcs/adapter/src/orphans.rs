@@ -8,13 +8,13 @@ use std::{
     fmt, io,
 };
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use dcs_proto::{MachineError, v1::Owner};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::{
-    check,
+    check::{self, Output},
     service::{files::Files, machines, volumes},
     session::{Session, Sessions},
     vrm::{path_of, wire},
@@ -33,13 +33,6 @@ pub struct Options {
     /// Format of the output
     #[arg(short, long, value_enum, default_value = "text")]
     output: Output,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Output {
-    Text,
-    /// As `kubectl basalt orphans` reads it
-    Json,
 }
 
 /// Object at the site without an object in Kubernetes.

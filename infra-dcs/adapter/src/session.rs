@@ -1,7 +1,7 @@
 //! Sessions: random IDs, each for one site and one account. Sessions of the same site and account share one login.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::{BTreeSet, HashSet, VecDeque},
     path::PathBuf,
     sync::Arc,
 };
@@ -13,10 +13,12 @@ use dcs_proto::{
     v1::{MediaShare, OpenSessionRequest, UserType},
 };
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use crate::{
     datastore_ranking::DatastoreRanking,
     metrics::MetricsRegistry,
+    profile::{Feature, Profile},
     task_tracker::TaskTracker,
     vrm::{
         Account, Rate, Trust, Vrm,
@@ -45,6 +47,27 @@ pub struct Session {
     pub media_directory: PathBuf,
     /// Free space on datastores. Shared by all sessions at one address, regardless of the account.
     pub datastore_ranking: Arc<DatastoreRanking>,
+    /// Profile of the site, if its Secret has one.
+    pub profile: Option<Profile>,
+    /// Features that the site has refused in this session. `check --create` saves them as a profile.
+    pub refused: Mutex<BTreeSet<Feature>>,
+}
+
+impl Session {
+    /// Returns the version of the site, or an empty text if it is not known.
+    pub async fn site_version(&self) -> String {
+        let found: Value =
+            self.vrm.get_cached(&format!("{}/siteversion", self.site_path), &[]).await.unwrap_or_default();
+        found["version"].as_str().unwrap_or_default().to_owned()
+    }
+
+    /// Returns whether the profile rules out a feature. The site can be upgraded during a session.
+    pub async fn lacks(&self, feature: Feature) -> bool {
+        match self.profile.as_ref().filter(|profile| profile.unsupported.contains(&feature)) {
+            Some(profile) => profile.site_version == self.site_version().await,
+            None => false,
+        }
+    }
 }
 
 /// All sessions of the process.
@@ -93,6 +116,7 @@ impl Sessions {
                 return Err(MachineError::new(Reason::Invalid, format!("{field}: must not be empty")));
             }
         }
+        let profile = Profile::parse(&request.profile)?;
         let vrm = self.client(&request)?;
         vrm.prepare_login(&request.credentials_version, request.not_before).await;
         let sites = vrm.get::<UnpagedLists>("/service/sites", &[]).await?.sites;
@@ -112,6 +136,8 @@ impl Sessions {
             media_share: request.media_share.filter(|share| !share.address.is_empty()),
             media_directory: self.media_directory.clone(),
             datastore_ranking: self.datastore_ranking(&request.endpoint),
+            profile,
+            refused: Mutex::default(),
         });
         let name = format!("{:032x}", rand::random::<u128>());
         let mut open = self.open.lock();

@@ -4,6 +4,7 @@ use std::{fs, num::NonZeroU32};
 
 use dcs_adapter::{
     check::{Finding, Severity, TrialOptions, create},
+    profile::{Feature, Profile},
     service::Service,
     session::Sessions,
     vrm::Rate,
@@ -15,9 +16,11 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 
-/// Runs a check, which must leave nothing at the site. Returns the failed steps.
-async fn check(client: &Client, media_share: Option<MediaShare>) -> Vec<String> {
+/// Runs a check, which must leave nothing at the site.
+async fn run(client: &Client, settings: OpenSessionRequest) -> (Vec<Finding>, Option<Profile>) {
     let directory = client.data_dir().join("share");
+    fs::create_dir_all(&directory).unwrap();
+    let volumes = client.control(Method::GET, "/volumes", Value::Null).await;
     let sessions = Sessions::new(String::new(), false, Rate::per_second(NonZeroU32::new(100).unwrap()));
     let service = Service::new(sessions.with_media_directory(directory.clone()));
     let request = OpenSessionRequest {
@@ -25,15 +28,22 @@ async fn check(client: &Client, media_share: Option<MediaShare>) -> Vec<String> 
         user: "basalt".into(),
         key: "Basalt@12345".into(),
         ca_bundle: fs::read_to_string(client.simulator().ca.as_ref().unwrap()).unwrap(),
-        media_share,
-        ..OpenSessionRequest::default()
+        ..settings
     };
     let mut found: Vec<Finding> = Vec::new();
-    create::run(&service, request, &TrialOptions::default(), |finding| found.push(finding)).await;
+    let options = TrialOptions { folder: Some("kubernetes".into()), ..TrialOptions::default() };
+    let profile = create::run(&service, request, &options, |finding| found.push(finding)).await;
     let vms = client.control(Method::GET, "/vms", Value::Null).await;
     assert_eq!(vms.as_array().unwrap().len(), 1, "only the VM template remains");
     assert_eq!(client.control(Method::GET, "/files", Value::Null).await, json!([]));
     assert_eq!(fs::read_dir(directory).unwrap().count(), 0);
+    assert_eq!(client.control(Method::GET, "/volumes", Value::Null).await, volumes);
+    (found, profile)
+}
+
+/// Returns the failed steps of a check.
+async fn check(client: &Client, media_share: Option<MediaShare>) -> Vec<String> {
+    let (found, _) = run(client, OpenSessionRequest { media_share, ..OpenSessionRequest::default() }).await;
     let failed = found.into_iter().filter(|finding| finding.severity != Severity::Ok);
     failed.map(|finding| format!("{}: {}", finding.subject, finding.message)).collect()
 }
@@ -66,5 +76,62 @@ async fn checks_both_ways_to_provide_boot_media() {
     client.control(Method::PUT, "/datastores/ds-san-1", json!({"uploads": false})).await;
     let failed = check(&client, None).await;
     assert!(failed.len() == 1 && failed[0].starts_with("store medium"), "{failed:?}");
+    assert!(failed[0].contains("datastore ds-san-2 takes boot media"), "{failed:?}");
+    client.end().await;
+}
+
+fn has(found: &[Finding], subject: &str, text: &str) -> bool {
+    found.iter().any(|finding| finding.subject == subject && finding.message.contains(text))
+}
+
+fn with(profile: &Profile) -> OpenSessionRequest {
+    OpenSessionRequest { profile: profile.to_string(), ..OpenSessionRequest::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_how_a_site_behaves() {
+    let client = Client::on(SiteFile::built_in().unwrap()).await;
+    for (is_able, clone, volume) in [(true, "together with", "is running"), (false, "after", "need a new machine")] {
+        let policy = json!({"cloneGrowsDisks": is_able, "cloneTakesFolder": is_able, "diskHotPlug": is_able});
+        client.control(Method::PATCH, "/policy", policy).await;
+        let (found, profile) = run(&client, OpenSessionRequest::default()).await;
+        for (subject, text) in [
+            ("find VM", "by the requested UUID"),
+            ("grow disk", clone),
+            ("move to folder", clone),
+            ("attach volume", volume),
+        ] {
+            assert!(has(&found, subject, text), "{subject}: {found:#?}");
+        }
+        assert_eq!(profile.unwrap().unsupported, [].into());
+    }
+    client.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn profile_avoids_refused_calls_until_the_site_is_upgraded() {
+    let client = Client::on(SiteFile::built_in().unwrap()).await;
+    client.control(Method::PATCH, "/policy", json!({"release": "r6"})).await;
+    let profile = run(&client, OpenSessionRequest::default()).await.1.unwrap();
+    let unsupported = [Feature::VirtioDisks, Feature::FileProtocol, Feature::MediaOnStopped].into();
+    assert_eq!(profile, Profile { site_version: "6.5.1".into(), unsupported });
+    let (found, refused) = run(&client, with(&profile)).await;
+    assert_eq!(refused.unwrap().unsupported, [].into(), "{found:#?}");
+
+    let outdated = Profile { site_version: "6.3.0".into(), ..profile.clone() };
+    assert_eq!(run(&client, with(&outdated)).await.1, Some(profile), "everything is tried again");
+    client.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_a_site_needs_a_share() {
+    let client = Client::on(SiteFile::built_in().unwrap()).await;
+    for number in 1..=3 {
+        client.control(Method::PUT, &format!("/datastores/ds-san-{number}"), json!({"uploads": false})).await;
+    }
+    let (found, profile) = run(&client, OpenSessionRequest::default()).await;
+    assert!(has(&found, "store medium", "no datastore takes boot media: set mediaShare"), "{found:#?}");
+    let (found, _) = run(&client, with(&profile.unwrap())).await;
+    assert!(has(&found, "store medium", "according to the profile"), "{found:#?}");
     client.end().await;
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     fault,
+    profile::Feature,
     session::Session,
     vrm::{codes, path_of, wire},
 };
@@ -87,12 +88,15 @@ pub(super) async fn send(
     targets: &[Target],
     body: impl Fn(DiskOptions) -> Value,
 ) -> Result<wire::TaskResponse, MachineError> {
-    let mut options = DiskOptions::default();
+    let mut options = DiskOptions { default_bus: session.lacks(Feature::VirtioDisks).await, ..DiskOptions::default() };
     loop {
         let request = body(options);
         let sent = fault::around(effect, session.vrm.send(Method::POST, path, &[], Some(&request))).await;
         let Err(refusal) = &sent else { return sent };
         record_refusal(session, codes::code(refusal), &urns(targets));
+        if codes::is(refusal, codes::BUS_REFUSED) {
+            session.refused.lock().insert(Feature::VirtioDisks);
+        }
         match options.fallback(refusal) {
             Some(other) if body(other) != request => options = other,
             _ => return sent.map_err(|refusal| with_cure(refusal, targets)),

@@ -338,12 +338,17 @@ pub(super) async fn find(
     Ok(FindMachinesResponse { machines })
 }
 
-/// Checks that a VM does not belong to another object before it is changed.
-pub(super) async fn check_owner(session: &Session, path: &str, asking: Option<&Owner>) -> Result<(), MachineError> {
+/// Checks that a VM does not belong to another object before it is changed. Returns the VM if it was read for that.
+pub(super) async fn check_owner(
+    session: &Session,
+    path: &str,
+    asking: Option<&Owner>,
+) -> Result<Option<wire::Vm>, MachineError> {
     if asking.is_none() {
-        return Ok(());
+        return Ok(None);
     }
-    belongs_to(&session.vrm.get(path, &[]).await?, asking)
+    let vm = session.vrm.get(path, &[]).await?;
+    belongs_to(&vm, asking).map(|()| Some(vm))
 }
 
 /// Fails if a VM has the mark of another object. `clusterctl move` changes the UID of an object, but not its name.

@@ -10,7 +10,7 @@ use dcs_proto::{
     },
 };
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     files::Files,
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     fault, iso,
+    profile::Feature,
     session::Session,
     vrm::{codes, codes::done, path_of, wire},
 };
@@ -34,6 +35,11 @@ pub(super) async fn put(session: &Session, request: PutBootMediaRequest) -> Resu
     }
     let path = match &session.media_share {
         Some(share) => share::put(session, share, name, image).await?,
+        None if session.lacks(Feature::Uploads).await => {
+            let message = "no datastore takes boot media, according to the profile in the credentials Secret; set \
+                           mediaShare there, or save a new profile";
+            return Err(MachineError::new(Reason::Unsupported, message));
+        }
         None => Files::on(session, &request.datastore_urn)?.put(name, &image).await?,
     };
     Ok(BootMedia { path, datastore_urn: request.datastore_urn, size_bytes })
@@ -65,24 +71,16 @@ fn image(request: &PutBootMediaRequest) -> Result<Vec<u8>, String> {
 
 pub(super) async fn attach(session: &Session, request: AttachBootMediaRequest) -> Result<Task, MachineError> {
     let machine = path_of(&request.machine_urn)?;
-    check_owner(session, &machine, request.owner.as_ref()).await?;
-    let path = format!("{machine}/action/attachCdrom");
-    let protocol = share::protocol(&request.path).unwrap_or("file");
-    let mut body = json!({"devicePath": request.path, "protocol": protocol, "attachAtPowerOn": true});
-    let share = session.media_share.as_ref().filter(|share| protocol == "cifs" && !share.user.is_empty());
-    if let Some(share) = share {
-        (body["username"], body["password"]) = (json!(share.user), json!(share.key));
+    let vm = check_owner(session, &machine, request.owner.as_ref()).await?;
+    if vm.is_some_and(|vm| vm.status == "stopped") && session.lacks(Feature::MediaOnStopped).await {
+        let error = MachineError::new(Reason::Conflict, "the site attaches media to running VMs only");
+        return Err(error.about(RUNNING_DRIVE, &request.machine_urn));
     }
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], Some(&body));
-    let mut sent = fault::around("vrm-attach-media", sent).await;
-    if protocol == "file" && sent.as_ref().is_err_and(|error| codes::is(error, codes::PROTOCOL_REFUSED)) {
-        // Release 6 uses another protocol name for files on datastores, and cannot attach at the next power-on.
-        let body = json!({"devicePath": request.path, "protocol": "datastore"});
-        let again = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], Some(&body));
-        sent = fault::around("vrm-attach-media", again).await;
-    }
-    match sent {
-        Err(error) if codes::is(&error, codes::WRONG_POWER) => Err(error.about(RUNNING_DRIVE, &request.machine_urn)),
+    match send_attach(session, &machine, &request.path).await {
+        Err(error) if codes::is(&error, codes::WRONG_POWER) => {
+            session.refused.lock().insert(Feature::MediaOnStopped);
+            Err(error.about(RUNNING_DRIVE, &request.machine_urn))
+        }
         Ok(started) => Ok(tasks::started(session, &started, &request.machine_urn)),
         Err(error) if codes::is(&error, done::MEDIA_ATTACHED) => {
             let present = media_of(session, &machine).await?;
@@ -93,6 +91,31 @@ pub(super) async fn attach(session: &Session, request: AttachBootMediaRequest) -
         }
         Err(error) => Err(error),
     }
+}
+
+/// Asks the site to attach a medium, with the protocol that its location and the release need.
+async fn send_attach(session: &Session, machine: &str, media: &str) -> Result<wire::TaskResponse, MachineError> {
+    let path = &format!("{machine}/action/attachCdrom");
+    let send = |body: Value| async move {
+        fault::around("vrm-attach-media", session.vrm.send(Method::POST, path, &[], Some(&body))).await
+    };
+    let protocol = share::protocol(media).unwrap_or("file");
+    let mut body = json!({"devicePath": media, "protocol": protocol, "attachAtPowerOn": true});
+    if let Some(share) = session.media_share.as_ref().filter(|share| protocol == "cifs" && !share.user.is_empty()) {
+        (body["username"], body["password"]) = (json!(share.user), json!(share.key));
+    }
+    if protocol != "file" {
+        return send(body).await;
+    }
+    if !session.lacks(Feature::FileProtocol).await {
+        let sent = send(body).await;
+        if !sent.as_ref().is_err_and(|error| codes::is(error, codes::PROTOCOL_REFUSED)) {
+            return sent;
+        }
+        session.refused.lock().insert(Feature::FileProtocol);
+    }
+    // Release 6 uses another protocol name for files on datastores, and cannot attach at the next power-on.
+    send(json!({"devicePath": media, "protocol": "datastore"})).await
 }
 
 pub(super) async fn detach(session: &Session, request: DetachBootMediaRequest) -> Result<Task, MachineError> {

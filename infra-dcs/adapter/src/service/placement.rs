@@ -8,7 +8,6 @@ use dcs_proto::{
         NetworkReference, Placement, ResolvePlacementRequest, Site, Template, Unresolved,
     },
 };
-use serde_json::Value;
 
 use super::datastores;
 use crate::{
@@ -18,9 +17,7 @@ use crate::{
 
 pub(crate) async fn site(session: &Session, _: GetSiteRequest) -> Result<Site, MachineError> {
     let site: wire::NamedObject = session.vrm.get_cached(&session.site_path, &[]).await?;
-    let version: Value =
-        session.vrm.get_cached(&format!("{}/siteversion", session.site_path), &[]).await.unwrap_or_default();
-    let version = version["version"].as_str().unwrap_or_default().to_owned();
+    let version = session.site_version().await;
     let capabilities = capabilities(&version).into_iter().map(Into::into).collect();
     Ok(Site {
         id: session.site.clone(),

@@ -87,6 +87,16 @@ struct State {
 struct Token {
     value: SecretString,
     renew_at: Instant,
+    grant: Grant,
+}
+
+/// What the site reported at a login.
+#[derive(Clone, Debug, Default)]
+pub struct Grant {
+    /// Roles of the user.
+    pub roles: Vec<String>,
+    /// Lifetime of the token.
+    pub validity: Option<Duration>,
 }
 
 struct LoginBackoff {
@@ -179,6 +189,10 @@ impl Login {
         }
     }
 
+    pub(super) async fn grant(&self) -> Grant {
+        self.state.lock().await.token.as_ref().map(|token| token.grant.clone()).unwrap_or_default()
+    }
+
     /// Drops a token that the site refused.
     pub(super) async fn forget(&self, token: &SecretString) {
         let mut state = self.state.lock().await;
@@ -261,7 +275,8 @@ impl Login {
         };
         let value =
             token.ok_or_else(|| MachineError::new(Reason::Unsupported, "the site's login response has no token"))?;
-        let life = body["validity"].as_u64().map_or(TOKEN_LIFETIME, Duration::from_millis);
-        Ok(Token { value, renew_at: Instant::now() + life / 2 })
+        let validity = body["validity"].as_u64().map(Duration::from_millis);
+        let grant = Grant { roles: serde_json::from_value(body["roleList"].clone()).unwrap_or_default(), validity };
+        Ok(Token { value, renew_at: Instant::now() + validity.unwrap_or(TOKEN_LIFETIME) / 2, grant })
     }
 }

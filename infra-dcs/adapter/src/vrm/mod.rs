@@ -17,6 +17,7 @@ use dcs_proto::{
     MachineError,
     error::{Reason, UPLOAD_HOST},
 };
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
@@ -30,7 +31,7 @@ use tracing::Instrument;
 use url::Url;
 
 use crate::metrics::{MetricsRegistry, SiteMetrics};
-pub use login::{Account, Login};
+pub use login::{Account, Grant, Login};
 pub use rate_limiter::Rate;
 use rate_limiter::RateLimiter;
 pub use trust::{Trust, certificates};
@@ -114,6 +115,11 @@ impl Vrm {
     /// Whether the site refused the credentials, so that login attempts are suspended.
     pub fn is_refused(&self) -> bool {
         self.login.is_refused()
+    }
+
+    /// Returns what the site reported at the current login.
+    pub async fn grant(&self) -> Grant {
+        self.login.grant().await
     }
 
     /// Metrics of the site.
@@ -295,6 +301,17 @@ impl Vrm {
         answer.map(drop).map_err(|error| http::unreachable(&format!("host {host}"), &error))
     }
 
+    /// Returns the time of the site with a precision of one second, if its responses contain it.
+    pub async fn time(&self) -> Option<Timestamp> {
+        let answer = self.versions().await?;
+        jiff::fmt::rfc2822::parse(answer.headers().get("Date")?.to_str().ok()?).ok().map(|date| date.timestamp())
+    }
+
+    /// Requests the versions of the API, which needs no login.
+    async fn versions(&self) -> Option<reqwest::Response> {
+        http::request(&self.http, Method::GET, &self.base, "/service/versions", None).ok()?.send().await.ok()
+    }
+
     async fn call(
         &self,
         method: Method,
@@ -364,8 +381,7 @@ impl Vrm {
 
     /// Returns the latest API version that the site supports, unless it is the refused one.
     async fn find_other_version(&self, refused: &str) -> Option<String> {
-        let request = http::request(&self.http, Method::GET, &self.base, "/service/versions", None).ok()?;
-        let known = http::read(request.send().await.ok()?, Effect::Read).await.ok()?;
+        let known = http::read(self.versions().await?, Effect::Read).await.ok()?;
         let versions = known["versions"].as_array()?.iter().filter_map(|known| known["version"].as_str());
         let numbers = |text: &&str| text.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>();
         let newest = versions.map(|text| text.trim_start_matches('v')).max_by_key(numbers)?;

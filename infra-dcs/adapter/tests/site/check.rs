@@ -69,3 +69,15 @@ async fn reports_what_prevents_machines() {
     assert_eq!(found.len(), 1, "without a login, nothing else can be checked: {found:?}");
     assert_eq!(message(&found, "login").0, Severity::Problem);
 }
+
+#[tokio::test]
+async fn reports_the_rights_of_the_user() {
+    for (role, expected) in [("administrator", Severity::Ok), ("auditor", Severity::Warning)] {
+        let login = move || Reply::json(json!({"validity": 90_000, "roleList": [role]})).with("X-Auth-Token", "t");
+        let stub = Stub::start(move |call| call.is("POST", "/session").then(login)).await;
+        let found = check(&stub, 1).await;
+        let (severity, text) = message(&found, "rights");
+        assert!(severity == expected && text.contains(role), "{text}");
+        assert!(message(&found, "login").1.ends_with("valid for 90 s"));
+    }
+}

@@ -76,7 +76,7 @@ async fn deletes_vm_of_interrupted_check() {
                 ("GET", "vms") => Some(call.page("vms", &machines)),
                 ("GET", "i-T") => Some(Reply::json(template)),
                 ("GET", "i-1") => machines.first().cloned().map(Reply::json),
-                ("GET", "datastores") => Some(call.page("datastores", &[])),
+                ("GET", list @ ("datastores" | "volumes")) => Some(call.page(list, &[])),
                 ("POST", "clone") => {
                     machines.push(json!({"urn": "urn:sites:S:vms:i-1", "name": call.body["name"], "status": "stopped",
                         "description": call.body["description"]}));

@@ -107,9 +107,9 @@ struct Session {
 fn login_fingerprint(login: &Credentials) -> Fingerprint {
     let user_type = login.user_type.as_str_name();
     let share = login.media_share.clone().unwrap_or_default();
-    let media = [share.address.as_str(), &share.user, &share.key];
+    let settings = [share.address.as_str(), &share.user, &share.key, &login.profile];
     let login_parts = [&login.endpoint, &login.user, login.key.as_str(), user_type, &login.site, &login.ca_bundle];
-    digest(login, &[login_parts.as_slice(), &media].concat())
+    digest(login, &[login_parts.as_slice(), &settings].concat())
 }
 
 /// Returns a digest that identifies the connection to the site. All logins of the site share it.

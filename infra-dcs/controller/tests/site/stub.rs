@@ -141,6 +141,7 @@ pub fn credentials() -> Credentials {
         ca_bundle: String::new(),
         insecure_skip_tls_verify: false,
         media_share: None,
+        profile: String::new(),
         not_before: 0,
         version: String::new(),
     }
