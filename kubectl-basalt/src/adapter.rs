@@ -4,27 +4,23 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures::future::join3;
-use k8s_openapi::api::{
-    apps::v1::Deployment,
-    core::v1::{Pod, Secret},
-};
+use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::{
     Api, Client, Error, ResourceExt,
     api::AttachParams,
     core::{Selector, params::ListParams},
 };
-use kubectl_basalt::orphans::Site;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
 };
 
-/// Time limit for the comparison of one site. The adapter limits its calls per second.
+/// Time limit for a command at one site. The adapter limits its calls per second.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
 /// Label of everything that belongs to the provider.
-const PROVIDER: &str = "cluster.x-k8s.io/provider=infrastructure-dcs";
+pub const PROVIDER: &str = "cluster.x-k8s.io/provider=infrastructure-dcs";
 const CONTAINER: &str = "adapter";
-const COMMAND: [&str; 4] = ["/basalt-dcs-adapter", "orphans", "--output", "json"];
+const PROGRAM: &str = "/basalt-dcs-adapter";
 /// Size of the parts in which the input is sent.
 const PART: usize = 64 << 10;
 
@@ -61,15 +57,15 @@ impl Adapter {
         }
     }
 
-    /// Compares a site with the objects in the input. Returns the output.
-    pub async fn compare(&self, input: &[u8]) -> Result<String> {
-        let compared = timeout(TIMEOUT, self.execute(input)).await;
-        compared.with_context(|| format!("no result within {} s", TIMEOUT.as_secs()))?
+    /// Runs a command of the adapter. Returns its output in JSON.
+    pub async fn run(&self, command: &str, input: &[u8]) -> Result<String> {
+        let output = timeout(TIMEOUT, self.execute(command, input)).await;
+        output.with_context(|| format!("no result within {} s", TIMEOUT.as_secs()))?
     }
 
-    async fn execute(&self, input: &[u8]) -> Result<String> {
+    async fn execute(&self, command: &str, input: &[u8]) -> Result<String> {
         let parameters = AttachParams::default().container(CONTAINER).stdin(true).max_stdin_buf_size(PART);
-        let mut process = match self.pods.exec(&self.pod, COMMAND, &parameters).await {
+        let mut process = match self.pods.exec(&self.pod, [PROGRAM, command, "--output", "json"], &parameters).await {
             Err(Error::Api(status)) if status.code == 403 => {
                 bail!("the rights get and create for pods/exec in namespace {} are missing", self.namespace)
             }
@@ -104,27 +100,4 @@ fn is_ready(pod: &Pod) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut ready = conditions.filter(|condition| condition.type_ == "Ready");
     pod.metadata.deletion_timestamp.is_none() && ready.any(|condition| condition.status == "True")
-}
-
-/// Reads the Secret of a site, with the ID of the site.
-pub async fn credentials(client: &Client, site: &Site) -> Result<Secret> {
-    let api: Api<Secret> = Api::namespaced(client.clone(), &site.secret.namespace);
-    let mut secret = match api.get(&site.secret.name).await {
-        Err(Error::Api(status)) if status.code == 403 => bail!("the right to get it is missing"),
-        result => result?,
-    };
-    if !site.id.is_empty() {
-        secret.string_data = Some([("site".to_owned(), site.id.clone())].into());
-    }
-    Ok(secret)
-}
-
-/// Returns the endpoint and the site that a Secret selects. The values identify a site, and must not be printed.
-pub fn destination(secret: &Secret) -> [Vec<u8>; 2] {
-    let value = |key: &str| {
-        let written = secret.string_data.as_ref().and_then(|data| Some(data.get(key)?.clone().into_bytes()));
-        let value = written.or_else(|| Some(secret.data.as_ref()?.get(key)?.0.clone())).unwrap_or_default();
-        value.trim_ascii().to_vec()
-    };
-    ["endpoint", "site"].map(value)
 }

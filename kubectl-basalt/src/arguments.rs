@@ -21,7 +21,7 @@ const KINDS: &[(&str, &[&str])] = &[
 /// Explain why a Cluster API cluster on DCS is not moving.
 ///
 /// The tool reads the objects of the management cluster, finds the cause among many symptoms, and names who has to act.
-/// It changes nothing. Only `orphans` reads Secrets.
+/// It changes nothing. Only `orphans`, and `doctor` with `--sites` or `--network`, read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]
@@ -47,6 +47,9 @@ pub enum Command {
                             kubectl basalt why machine prod-a-cp-x7k2p\n  kubectl basalt why kcp/prod-a -o json")]
     Why(Options),
     /// Check the management cluster for problems that have not stopped anything yet
+    ///
+    /// To accept the findings of a check until a date, annotate their Cluster or pool, or the namespace kube-system for
+    /// all of them: operations.cluster.x-k8s.io/silence-CHECK="2027-03-01 REASON"
     #[command(after_help = "Exit codes: 0 without failures, 1 with failures, 2 if something could not be read.")]
     Doctor(Doctor),
     /// List objects at the sites that carry the provider's mark, but have no object in Kubernetes
@@ -63,6 +66,14 @@ pub struct Doctor {
     /// Check that the Secrets of the clusters exist. Their values are not read
     #[arg(long)]
     pub secrets: bool,
+    /// Let the provider's adapter check the sites: clock, DRS, datastores, hosts, and objects without owner. Needs the
+    /// same rights as `orphans`
+    #[arg(long)]
+    pub sites: bool,
+    /// Connect to the clusters from this machine: read the releases of etcd with their kubeconfig Secrets, and try port
+    /// 2379 of the control plane machines
+    #[arg(long)]
+    pub network: bool,
     #[command(flatten)]
     pub scope: Scope,
 }

@@ -8,7 +8,6 @@
 pub mod cause;
 pub mod cluster;
 pub mod doctor;
-mod installation;
 pub mod object;
 pub mod orphans;
 pub mod registry;

@@ -5,24 +5,24 @@
 mod adapter;
 mod arguments;
 mod read;
+mod rights;
+mod sites;
+mod workload;
 
-use std::{collections::HashSet, fmt, process::ExitCode};
+use std::{fmt, process::ExitCode};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use clap::Parser;
 use jiff::Timestamp;
-use kube::core::{DynamicObject, ObjectList};
 use kubectl_basalt::{
-    doctor::{Diagnosis, required_secrets},
+    doctor::{Diagnosis, Facts, required_secrets},
     object::Objects,
-    orphans,
     registry::Registry,
     report::Report,
     text,
 };
 
 use self::{
-    adapter::Adapter,
     arguments::{Arguments, Command, Doctor, Options, Output, Scope},
     read::Target,
 };
@@ -45,8 +45,9 @@ async fn main() -> ExitCode {
 async fn run(arguments: &Arguments) -> Result<u8> {
     // Only the first call can succeed, and another provider would serve as well.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    // A comparison can take longer than other calls.
-    let silence = if matches!(arguments.command, Command::Orphans(_)) { adapter::TIMEOUT } else { read::TIMEOUT };
+    // Commands of the adapter can take longer than other calls.
+    let runs_adapter = matches!(arguments.command, Command::Orphans(_) | Command::Doctor(Doctor { sites: true, .. }));
+    let silence = if runs_adapter { adapter::TIMEOUT } else { read::TIMEOUT };
     let connection = read::connect(&arguments.connection, silence).await?;
     match &arguments.command {
         Command::Describe(options) => explain(&connection, options, text::describe).await,
@@ -82,23 +83,43 @@ async fn explain(
 }
 
 async fn doctor(connection: &Target, options: &Doctor) -> Result<u8> {
-    let namespace = options.scope.namespace(&connection.namespace);
-    let (mut objects, mut unreadable) = read::objects(&connection.client, namespace, &read::TEMPLATES).await?;
-    let (installed, errors) = read::installation(&connection.client).await;
+    let (client, namespace) = (&connection.client, options.scope.namespace(&connection.namespace));
+    let (mut objects, mut unreadable) = read::objects(client, namespace, &read::TEMPLATES).await?;
+    let (installed, errors) = read::installation(client).await;
     objects.extend(installed);
     unreadable.extend(errors);
+    // Leases are compared with this time, so it is read before the slower checks.
+    let server_time = read::server_time(client).await;
+    let now = Timestamp::now();
+    // It only has annotations that silence checks: without it, more is reported and not less.
+    if let Ok(system) = read::management_cluster(client).await {
+        objects.push(serde_json::from_value(serde_json::to_value(system)?)?);
+    }
     let objects = Objects::new(objects);
-    let mut missing = None;
+    let mut facts = Facts {
+        now: server_time.unwrap_or(now),
+        clock_difference: server_time.map(|time| now.duration_since(time)),
+        missing_rights: rights::missing(client, &objects, namespace).await.ok(),
+        unreadable,
+        ..Facts::default()
+    };
     if options.secrets {
-        match read::missing_secrets(&connection.client, required_secrets(&objects)).await {
-            Ok(secrets) => missing = Some(secrets),
-            Err(error) => unreadable.push(error),
+        match read::missing_secrets(client, required_secrets(&objects)).await {
+            Ok(secrets) => facts.missing_secrets = Some(secrets),
+            Err(error) => facts.unreadable.push(error),
         }
     }
-    let server_time = read::server_time(&connection.client).await;
-    let now = Timestamp::now();
-    let difference = server_time.map(|time| now.duration_since(time));
-    let diagnosis = Diagnosis::new(&objects, missing.as_deref(), unreadable, server_time.unwrap_or(now), difference);
+    if options.sites {
+        let (sites, errors) = sites::check(client, &objects, namespace).await;
+        facts.sites = Some(sites);
+        facts.unreadable.extend(errors);
+    }
+    if options.network {
+        let (members, errors) = workload::members(client, &objects).await;
+        facts.members = Some(members);
+        facts.unreadable.extend(errors);
+    }
+    let diagnosis = Diagnosis::new(&objects, &facts);
     match options.scope.output {
         Output::Json => println!("{}", serde_json::to_string_pretty(&diagnosis)?),
         Output::Text => print!("{}", diagnosis.to_text()?),
@@ -107,38 +128,7 @@ async fn doctor(connection: &Target, options: &Doctor) -> Result<u8> {
 }
 
 async fn list_orphans(connection: &Target, scope: &Scope) -> Result<u8> {
-    let client = &connection.client;
-    let mut input = Vec::new();
-    let mut clusters = String::new();
-    for plural in ["dcsmachines", "dcsiphostnamepools", "dcsclusters"] {
-        clusters = read::complete_list(client, plural).await?;
-        input.extend_from_slice(clusters.as_bytes());
-    }
-    input.extend(serde_json::to_vec(&read::management_cluster(client).await?)?);
-    let clusters: ObjectList<DynamicObject> = serde_json::from_str(&clusters)?;
-    let sites = orphans::sites(&Objects::new(clusters.items), scope.namespace(&connection.namespace));
-    let adapter = if sites.is_empty() { None } else { Some(Adapter::find(client).await?) };
-    let (mut report, mut compared) = (orphans::Report::default(), HashSet::new());
-    for (site, adapter) in sites.iter().zip(adapter.iter().cycle()) {
-        let result = async {
-            if let Some(refusal) = &site.refusal {
-                return Err(anyhow!("{refusal}"));
-            }
-            let secret = adapter::credentials(client, site).await?;
-            let destination = adapter::destination(&secret);
-            if !compared.contains(&destination) {
-                let mut input = input.clone();
-                input.extend(serde_json::to_vec(&secret)?);
-                report.add(&adapter.compare(&input).await?).context("the provider has another version")?;
-                compared.insert(destination);
-            }
-            Ok(())
-        };
-        if let Err(error) = result.await {
-            let secret = &site.secret;
-            report.unreadable.push(format!("site of Secret {}/{}: {error:#}", secret.namespace, secret.name));
-        }
-    }
+    let report = sites::orphans(&connection.client, scope.namespace(&connection.namespace)).await?;
     match scope.output {
         Output::Json => println!("{}", serde_json::to_string_pretty(&report)?),
         Output::Text => print!("{}", report.to_text()?),

@@ -21,17 +21,17 @@ use crate::arguments::Connection;
 
 /// Timeout for a call.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-/// Number of Secrets that are checked at the same time.
-const PARALLEL: usize = 8;
+/// Number of Secrets, rights or clusters that are checked at the same time.
+pub const PARALLEL: usize = 8;
 
 const CORE: &str = "cluster.x-k8s.io";
-const INFRASTRUCTURE: &str = "infrastructure.cluster.x-k8s.io";
+pub const INFRASTRUCTURE: &str = "infrastructure.cluster.x-k8s.io";
 
 /// Group, known version and name of a kind.
 type Kind = (&'static str, &'static str, &'static str);
 
 /// Kinds that `describe` and `why` read, and those that `doctor` reads.
-const COMMON: [Kind; 8] = [
+pub const COMMON: [Kind; 8] = [
     (CORE, "v1beta2", "Cluster"),
     (CORE, "v1beta2", "Machine"),
     (CORE, "v1beta2", "MachineDeployment"),
@@ -63,6 +63,8 @@ pub async fn connect(connection: &Connection, silence: Duration) -> Result<Targe
     };
     config.connect_timeout = Some(TIMEOUT);
     config.read_timeout = Some(silence);
+    // Otherwise the time that a connection was idle counts for its next request.
+    config.reset_reader_on_write = true;
     let namespace = connection.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
     Ok(Target { client: Client::try_from(config)?, namespace })
 }

@@ -2,18 +2,25 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use crypto::pki::{EncryptionAlgorithm, generate_ca};
 use jiff::{SignedDuration, Timestamp};
 use kubectl_basalt::{
-    doctor::{Diagnosis, Level, required_secrets},
+    doctor::{
+        Diagnosis, Facts, Level,
+        etcd::{Members, clusters_with_members},
+        required_secrets,
+        sites::Sites,
+    },
     object::Objects,
+    orphans,
 };
 use serde_json::{Value, json};
 
 const NOW: &str = "2026-02-01T00:00:00Z";
+const BACKUP: &str = "operations.cluster.x-k8s.io/last-backup";
 
 fn objects(change: impl Fn(&mut [Value])) -> Objects {
     let reference = |kind: &str| json!({"kind": kind, "name": "c"});
@@ -50,8 +57,17 @@ fn objects(change: impl Fn(&mut [Value])) -> Objects {
     ];
     all.extend(installation());
     all[3]["status"]["certificatesExpiryDate"] = "2027-01-01T00:00:00Z".into();
+    all.push(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}}));
+    all[0]["metadata"]["annotations"][BACKUP] = "2026-01-31T03:00:00+01:00".into();
+    set_images(&mut all, "v1.14.2", "v1.14.2");
     change(&mut all);
     Objects::new(all.into_iter().map(|object| serde_json::from_value(object).unwrap()).collect())
+}
+
+fn set_images(all: &mut [Value], manager: &str, adapter: &str) {
+    let container = |name: &str, tag: &str| json!({"name": name, "image": format!("registry.invalid/{name}:{tag}")});
+    all[8]["spec"]["template"]["spec"]["containers"] =
+        json!([container("manager", manager), container("adapter", adapter)]);
 }
 
 /// Returns the objects of an installed provider.
@@ -60,14 +76,14 @@ fn installation() -> [Value; 5] {
     let client =
         json!({"service": {"namespace": "p", "name": "s"}, "caBundle": STANDARD.encode(ca.certificate.as_bytes())});
     let object = |kind: &str, name: &str, fields: Value| {
-        let labels = json!({"cluster.x-k8s.io/provider": "x", "kubernetes.io/service-name": "s"});
+        let labels = json!({"cluster.x-k8s.io/provider": "cluster-api", "kubernetes.io/service-name": "s"});
         let fields_of_managers = json!([{"time": "2026-01-31T23:59:58Z"}]);
         let metadata = json!({"name": name, "namespace": "p", "labels": labels, "managedFields": fields_of_managers});
         let mut object = json!({"apiVersion": "a/v1", "kind": kind, "metadata": metadata});
         object.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         object
     };
-    let versions = json!([{"name": "v1alpha1"}, {"name": "v1beta1", "storage": true}]);
+    let versions = json!([{"name": "v1alpha1"}, {"name": "v1beta1", "storage": true, "served": true}]);
     [
         object("Deployment", "manager", json!({"spec": {"replicas": 1}, "status": {"readyReplicas": 1}})),
         object("ValidatingWebhookConfiguration", "v", json!({"webhooks": [{"clientConfig": client}]})),
@@ -88,9 +104,30 @@ fn installation() -> [Value; 5] {
     ]
 }
 
-/// Returns the checks that found something.
+/// Returns the facts of a run with all options that found nothing.
+fn facts() -> Facts {
+    Facts {
+        now: NOW.parse().unwrap(),
+        clock_difference: Some(SignedDuration::ZERO),
+        missing_rights: Some(BTreeMap::new()),
+        missing_secrets: Some(Vec::new()),
+        sites: Some(Sites { orphans: Some(orphans::Report::default()), ..Sites::default() }),
+        members: Some(BTreeMap::new()),
+        unreadable: Vec::new(),
+    }
+}
+
 fn problems(objects: &Objects) -> Vec<(&'static str, Level, String)> {
-    let diagnosis = Diagnosis::new(objects, Some(&[]), Vec::new(), NOW.parse().unwrap(), Some(SignedDuration::ZERO));
+    problems_with(objects, &facts())
+}
+
+fn levels(found: &[(&'static str, Level, String)]) -> Vec<(&'static str, Level)> {
+    found.iter().map(|(id, level, _)| (*id, *level)).collect()
+}
+
+/// Returns the checks that found something.
+fn problems_with(objects: &Objects, facts: &Facts) -> Vec<(&'static str, Level, String)> {
+    let diagnosis = Diagnosis::new(objects, facts);
     let found = diagnosis.checks.into_iter().filter(|check| check.level != Level::Ok);
     found.map(|check| (check.id, check.level, check.message)).collect()
 }
@@ -107,7 +144,23 @@ fn healthy_clusters_have_no_problems() {
 
 #[test]
 fn finds_each_problem() {
-    let cases: [(&str, Level, &str, fn(&mut [Value])); 17] = [
+    let cases: [(&str, Level, &str, fn(&mut [Value])); 27] = [
+        ("leases", Level::Skipped, "no Pod of Deployment p/manager", |all| all[12]["spec"] = json!({})),
+        ("versions", Level::Warning, "is 1.15, but", |all| set_images(all, "v1.15.0", "v1.15.0")),
+        ("versions", Level::Failure, "is 1.10, but", |all| set_images(all, "v1.10.4", "v1.10.4")),
+        ("versions", Level::Warning, "and the adapter v1.14.1", |all| set_images(all, "v1.14.2", "v1.14.1")),
+        ("contract", Level::Warning, "only the contract v1beta1", |all| {
+            all[10]["metadata"]["labels"]["cluster.x-k8s.io/v1beta1"] = "v1beta1".into();
+        }),
+        ("contract", Level::Failure, "does not serve v1alpha1", |all| {
+            all[10]["metadata"]["labels"]["cluster.x-k8s.io/v1beta2"] = "v1alpha1".into();
+        }),
+        ("contract", Level::Failure, "lacks the label", |all| all[10]["spec"]["names"]["kind"] = "DCSMachine".into()),
+        ("backup", Level::Warning, "is 4 days old", |all| {
+            all[0]["metadata"]["annotations"][BACKUP] = "2026-01-28 00:00:00+00:00".into();
+        }),
+        ("backup", Level::Warning, "must be a time", |all| all[0]["metadata"]["annotations"][BACKUP] = "today".into()),
+        ("backup", Level::Warning, "lacks these Machines", |all| all[3]["metadata"]["creationTimestamp"] = NOW.into()),
         ("core-version", Level::Warning, "Cluster n/c", |all| {
             all[0]["metadata"]["managedFields"][0]["apiVersion"] = "cluster.x-k8s.io/v1beta1".into();
         }),
@@ -157,7 +210,7 @@ fn finds_each_problem() {
     ];
     for (id, level, text, change) in cases {
         let found = problems(&objects(change));
-        assert_eq!(found.iter().map(|(id, level, _)| (*id, *level)).collect::<Vec<_>>(), [(id, level)], "{found:?}");
+        assert_eq!(levels(&found), [(id, level)], "{found:?}");
         assert!(found[0].2.contains(text), "{found:?}");
     }
 }
@@ -167,7 +220,7 @@ fn warns_before_the_authority_of_webhooks_expires() {
     let objects = objects(|_| {});
     let checks = |days: i64| {
         let now = NOW.parse::<Timestamp>().unwrap() + SignedDuration::from_hours(24 * days);
-        let checks = Diagnosis::new(&objects, None, Vec::new(), now, None).checks.into_iter();
+        let checks = Diagnosis::new(&objects, &Facts { now, ..facts() }).checks.into_iter();
         checks.filter(|check| check.id == "webhooks").map(|check| check.level).collect::<Vec<_>>()
     };
     assert_eq!((checks(70), checks(80)), (vec![Level::Ok], vec![Level::Warning; 2]));
@@ -190,12 +243,13 @@ fn has_the_limit_of_the_control_plane_provider_for_etcd() {
     assert_eq!(found(format!("v{major}.{minor}.{patch}-251117")), []);
     let old = found(format!("{major}.{minor}.{}-0", patch - 1));
     assert_eq!((old.len(), old[0].0, old[0].1), (1, "etcd", Level::Warning));
+    assert!(old[0].2.contains("set clusterConfiguration.etcd"), "{old:?}");
 }
 
 #[test]
 fn checks_are_skipped_if_their_objects_cannot_be_read() {
     let unreadable = vec!["dcsclusters: forbidden".to_owned(), "leases: forbidden".to_owned()];
-    let diagnosis = Diagnosis::new(&Objects::new(Vec::new()), None, unreadable, NOW.parse().unwrap(), None);
+    let diagnosis = Diagnosis::new(&Objects::new(Vec::new()), &Facts { unreadable, ..facts() });
     for id in ["leases", "credentials", "placement"] {
         let check = diagnosis.checks.iter().find(|check| check.id == id).unwrap();
         assert_eq!((check.level, check.message.ends_with("cannot be read")), (Level::Skipped, true), "{id}");
@@ -208,4 +262,71 @@ fn lists_secrets_of_initialized_clusters() {
     let names = |objects: &Objects| required_secrets(objects).into_iter().map(|secret| secret.name).collect::<Vec<_>>();
     assert_eq!(names(&objects(|_| {})), ["c-ca", "c-etcd", "c-proxy", "c-sa", "c-kubeconfig", "login"]);
     assert_eq!(names(&objects(|all| all[0]["status"] = json!({}))), ["login"]);
+}
+
+#[test]
+fn annotations_silence_a_check_until_a_date() {
+    let (cluster, pool, system) = (0, 6, 13);
+    let annotated = |object: usize, id: &str, value: &str| {
+        objects(|all| {
+            all[6]["spec"]["pool"] = json!([]);
+            all[0]["spec"]["paused"] = true.into();
+            all[object]["metadata"]["annotations"][format!("operations.cluster.x-k8s.io/silence-{id}")] = value.into();
+        })
+    };
+    let (paused, too_small) = (("paused", Level::Warning), ("pool-size", Level::Failure));
+    for (object, value) in [(pool, "2026-02-01 ordered"), (system, " 2026-03-01: ordered\n")] {
+        let objects = annotated(object, "pool-size", value);
+        let found = problems(&objects);
+        assert_eq!(levels(&found), [paused, ("pool-size", Level::Silenced)]);
+        assert!(found[1].2.ends_with("-01: ordered)"), "{found:?}");
+        assert_eq!(Diagnosis::new(&objects, &facts()).exit_code(), 0);
+    }
+    let found = |object, id, value| levels(&problems(&annotated(object, id, value)));
+    assert_eq!(found(cluster, "paused", "2026-03-01 moving"), [("paused", Level::Silenced), too_small]);
+    assert_eq!(found(cluster, "paused", "2026-01-31 moving"), [paused, too_small], "it has ended");
+    assert_eq!(found(pool, "paused", "2026-03-01 moving"), [paused, too_small], "it is on another object");
+    for (id, value) in
+        [("paused", "2026-03-01"), ("paused", "2026-03-01T00:00:00Z"), ("paused", "true"), ("pause", "2026-03-01 x")]
+    {
+        assert_eq!(found(cluster, id, value), [paused, too_small, ("silences", Level::Warning)], "{id}: {value}");
+    }
+}
+
+#[test]
+fn checks_running_members_of_etcd() {
+    let objects = objects(|all| {
+        all[3]["status"]["nodeRef"]["name"] = "c".into();
+        all[3]["status"]["addresses"] = json!([{"type": "InternalIP", "address": "127.0.0.7"}]);
+    });
+    let (cluster, addresses) = clusters_with_members(&objects).remove(0);
+    let found = |tags: &[&str], unreachable| {
+        let members = Members { images: tags.iter().map(|tag| format!("etcd:{tag}")).collect(), unreachable };
+        problems_with(&objects, &Facts { members: Some([(cluster.clone(), members)].into()), ..facts() })
+    };
+    assert_eq!(found(&["3.5.26-0"], Vec::new()), []);
+    assert_eq!(levels(&found(&[], Vec::new())), [("etcd", Level::Skipped)]);
+    let both = found(&["3.5.17-0", "3.5.26-0", "3.5.17-0"], addresses);
+    assert!(both[0].2.contains("etcd 3.5.17-0 on 2 of 3 members"), "{both:?}");
+    assert!(both[1].2.contains("port 2379 of 127.0.0.7 cannot"), "{both:?}");
+}
+
+#[test]
+fn reports_findings_of_the_adapter_and_never_calls_an_unread_site_fine() {
+    let found = |severity: &str, subject: &str| {
+        let output = json!({"findings": [{"severity": severity, "subject": subject, "message": "m"}]});
+        let mut facts = facts();
+        facts.sites.as_mut().unwrap().checked.push(("site".to_owned(), serde_json::from_value(output).unwrap()));
+        levels(&problems_with(&objects(|_| {}), &facts))
+    };
+    assert_eq!(found("Ok", "clock"), []);
+    for (subject, id) in
+        [("clock", "site-clock"), ("cluster a", "site-drs"), ("datastore a", "site-storage"), ("profile", "sites")]
+    {
+        assert_eq!(found("Warning", subject), [(id, Level::Warning)]);
+    }
+    assert_eq!(found("Problem", "host a"), [("site-uploads", Level::Failure)]);
+    let without_login = found("Problem", "login");
+    assert!(without_login.contains(&("sites", Level::Failure)));
+    assert!(without_login.contains(&("site-clock", Level::Skipped)));
 }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use xtask::progress::Progress;
 
-use super::{Options, crashes, idle, placement, steps, workload};
+use super::{Options, crashes, doctor, idle, placement, steps, workload};
 use crate::{cluster::Shape, conformance, environment::Environment, invariants, network::Guests};
 
 /// Creates clusters at the same time, checks the placement of their VMs, uses and deletes them.
@@ -38,6 +38,7 @@ pub async fn conformance(
             idle::check(environment, shape, progress).await?;
         }
         check(environment, shape, progress).await?;
+        doctor::check(environment, shape).await?;
         conformance::run(environment, shape, options.record, progress).await?;
         steps::delete(environment, shape, progress).await?;
     }

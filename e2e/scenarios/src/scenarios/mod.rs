@@ -3,6 +3,7 @@
 mod bad_input;
 mod clusterctl;
 mod crashes;
+mod doctor;
 pub mod idle;
 mod ipam;
 mod lifecycle;

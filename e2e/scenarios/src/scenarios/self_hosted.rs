@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{fleet::Managers, paths, progress::Progress, providers::PROVIDERS, repository::DEFAULT_REGISTRY};
 
-use super::{steps, workload};
+use super::{doctor, steps, workload};
 use crate::{cluster::Shape, environment::Environment, invariants, management, manifests, process, providers::DCS};
 
 /// Image of the core provider in upstream's manifests.
@@ -45,6 +45,7 @@ async fn move_and_return(
     move_to(environment, itself, &own, progress).await?;
     let (control_plane, workers) = (own.control_plane, own.workers + 1);
     steps::scale(environment, &mut own, control_plane, workers, progress).await?;
+    doctor::check_site(environment, &own).await?;
     steps::delete(environment, other, progress).await?;
 
     // A cluster cannot delete itself.

@@ -1,4 +1,4 @@
-//! Runs `kubectl basalt orphans` with an API server that executes the adapter's command.
+//! Runs `kubectl basalt orphans` and `doctor --sites` with an API server that executes the adapter's commands.
 
 #![allow(clippy::unwrap_used)]
 
@@ -48,7 +48,12 @@ fn answer(path: &str) -> Option<Value> {
         json!({"metadata": {"name": name}, "status": {"conditions": [ready]}})
     };
     let name = path.split('?').next()?.rsplit('/').next()?;
+    let group = |name: &str| {
+        let version = json!({"groupVersion": format!("{name}/v1beta1"), "version": "v1beta1"});
+        json!({"name": name, "versions": [version], "preferredVersion": version})
+    };
     Some(match name {
+        "apis" => json!({"groups": [group("cluster.x-k8s.io"), group("infrastructure.cluster.x-k8s.io")]}),
         "dcsclusters" => json!({"kind": "DCSClusterList", "apiVersion": "a/v1", "metadata": {}, "items": clusters}),
         "dcsmachines" => json!({"kind": "DCSMachineList", "metadata": {}, "items": []}),
         "dcsiphostnamepools" => json!({"kind": "DCSIpHostnamePoolList", "metadata": {}, "items": []}),
@@ -71,7 +76,9 @@ async fn serve(mut stream: TcpStream, output: Option<&str>) {
     let mut start = [0; 4096];
     let mut length = 0;
     while !start[..length].windows(4).any(|end| end == b"\r\n\r\n") {
-        length = stream.peek(&mut start).await.unwrap();
+        // The command cancels further reviews of access when the first one is refused.
+        let Ok(read @ 1..) = stream.peek(&mut start).await else { return };
+        length = read;
     }
     let head = String::from_utf8_lossy(&start[..length]).into_owned();
     let path = head.split(' ').nth(1).unwrap();
@@ -83,7 +90,7 @@ async fn serve(mut stream: TcpStream, output: Option<&str>) {
         let status = if found.is_some() { "200 OK" } else { "403 Forbidden" };
         let body = found.unwrap_or(refusal).to_string();
         let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
-        return stream.write_all((head + &body).as_bytes()).await.unwrap();
+        return drop(stream.write_all((head + &body).as_bytes()).await);
     };
     assert!(path.contains("/namespaces/p/pods/new/exec?") && path.contains("container=adapter"), "{path}");
     #[allow(clippy::result_large_err)]
@@ -92,10 +99,11 @@ async fn serve(mut stream: TcpStream, output: Option<&str>) {
         Ok(response)
     };
     let mut socket = accept_hdr_async(stream, select_protocol).await.unwrap();
+    let (documents, output) = if path.contains("command=check") { (1, CHECKED) } else { (5, output) };
     let mut input = Vec::new();
     let is_complete =
-        |input: &[u8]| serde_json::Deserializer::from_slice(input).into_iter::<Value>().flatten().count() == 5;
-    while !is_complete(&input) {
+        |input: &[u8]| serde_json::Deserializer::from_slice(input).into_iter::<Value>().flatten().count() == documents;
+    while !is_complete(&input) || !input.ends_with(b"\n") {
         input.extend_from_slice(&socket.next().await.unwrap().unwrap().into_data()[1..]);
     }
     let secret = serde_json::Deserializer::from_slice(&input).into_iter::<Value>().last().unwrap().unwrap();
@@ -119,7 +127,7 @@ async fn run(adapter: Option<&'static str>, arguments: &[&str]) -> (Output, usiz
     });
     fs::write(&path, config.to_string()).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-basalt"));
-    command.arg("orphans").args(arguments).arg("--kubeconfig").arg(&path).kill_on_drop(true);
+    command.args(arguments).arg("--kubeconfig").arg(&path).kill_on_drop(true);
     let mut connections = Vec::new();
     let ended = async {
         let mut output = Box::pin(command.output());
@@ -142,6 +150,7 @@ async fn run(adapter: Option<&'static str>, arguments: &[&str]) -> (Output, usiz
     (output, count)
 }
 
+const CHECKED: &str = r#"{"findings": [{"severity": "Warning", "subject": "clock", "message": "is 300 s behind"}]}"#;
 const FOUND: &str = r#"{"site": "S", "notCompared": ["2 volumes"], "findings": [
     {"kind": "VM", "name": "m (urn:1)", "missing": "DCSMachine n/m", "marked": true},
     {"kind": "rule", "name": "capi-n-x-cp of compute cluster c",
@@ -150,7 +159,7 @@ const FOUND: &str = r#"{"site": "S", "notCompared": ["2 volumes"], "findings": [
 
 #[tokio::test]
 async fn lists_objects_of_each_site() {
-    let (output, connections) = run(Some(FOUND), &[]).await;
+    let (output, connections) = run(Some(FOUND), &["orphans"]).await;
     let text = String::from_utf8(output.stdout).unwrap();
     let expected = "\
 SITE  KIND  NAME                              MISSING
@@ -165,7 +174,7 @@ Rules and boot media only have a name, and may belong to another management clus
     assert_eq!((text.as_str(), output.status.code()), (expected, Some(1)));
     // 3 lists, the Namespace, the Deployments, the Pods, 3 Secrets, and one command for two Secrets with the same site.
     assert_eq!(connections, 10);
-    let (output, _) = run(Some(FOUND), &["--output", "json"]).await;
+    let (output, _) = run(Some(FOUND), &["orphans", "--output", "json"]).await;
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&report["orphans"][0]["site"], &report["unreadable"][1]).0, &json!("S"));
 }
@@ -177,9 +186,23 @@ async fn reports_sites_that_cannot_be_read() {
         (Some("{}"), "the provider has another version"),
         (Some(""), "command terminated with exit code 1"),
     ] {
-        let (output, _) = run(adapter, &[]).await;
+        let (output, _) = run(adapter, &["orphans"]).await;
         let text = String::from_utf8(output.stdout).unwrap();
         assert!(text.contains(&format!("site of Secret n/login: {problem}")), "{text}");
         assert_eq!(output.status.code(), Some(2));
+    }
+}
+
+#[tokio::test]
+async fn doctor_checks_each_site_once() {
+    let (output, _) = run(Some(FOUND), &["doctor", "--sites"]).await;
+    let text = String::from_utf8(output.stdout).unwrap();
+    for line in [
+        "clock: is 300 s behind",
+        "SKIP  site-drs         not all sites could be checked",
+        "lists objects without owner: VM m (urn:1), rule",
+        "NOT READ  site of Secret n/wrong: the site refused it",
+    ] {
+        assert_eq!(text.matches(line).count(), 1, "{line}\n{text}");
     }
 }

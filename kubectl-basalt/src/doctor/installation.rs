@@ -7,13 +7,13 @@ use jiff::{SignedDuration, Timestamp};
 use kube::{ResourceExt, core::DynamicObject};
 use serde_json::Value;
 
+use super::{Found, Level, name, skip};
 use crate::{
     cluster::last_change,
-    doctor::{Found, Level, name, skip},
     object::{Objects, kind, number, text},
 };
 
-const PROVIDER: &str = "cluster.x-k8s.io/provider";
+pub(super) const PROVIDER: &str = "cluster.x-k8s.io/provider";
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// Remaining time from which the authority of webhooks is reported. cert-manager renews certificates a month before
 /// their end.
@@ -23,12 +23,12 @@ const LEASE_LIMIT: SignedDuration = SignedDuration::from_secs(60);
 /// Tolerated difference between two clocks.
 const CLOCK_LIMIT: SignedDuration = SignedDuration::from_secs(10);
 
-fn deployments(objects: &Objects) -> Vec<&DynamicObject> {
+pub(super) fn deployments(objects: &Objects) -> Vec<&DynamicObject> {
     objects.of_kind("Deployment").filter(|deployment| deployment.labels().contains_key(PROVIDER)).collect()
 }
 
 /// Compares the replicas of core Cluster API and the providers with the desired number.
-pub(crate) fn providers(objects: &Objects) -> Found {
+pub(super) fn providers(objects: &Objects) -> Found {
     let deployments = deployments(objects);
     if deployments.is_empty() {
         return skip("no Deployment has the label cluster.x-k8s.io/provider, so the providers run elsewhere");
@@ -43,7 +43,7 @@ pub(crate) fn providers(objects: &Objects) -> Found {
 }
 
 /// Checks that a replica of each provider holds and renews its Lease.
-pub(crate) fn leases(objects: &Objects, now: Timestamp) -> Found {
+pub(super) fn leases(objects: &Objects, now: Timestamp) -> Found {
     let mut found = Found::new();
     for deployment in deployments(objects) {
         let prefix = format!("{}-", deployment.name_any());
@@ -52,6 +52,7 @@ pub(crate) fn leases(objects: &Objects, now: Timestamp) -> Found {
         };
         // Without leader election, there is none.
         let Some(lease) = objects.of_kind("Lease").filter(is_its).max_by_key(|lease| last_change(lease)) else {
+            found.extend(skip(&format!("no Pod of Deployment {} holds a Lease", name(deployment))));
             continue;
         };
         let age = last_change(lease).map_or(SignedDuration::ZERO, |renewed| now.duration_since(renewed));
@@ -70,7 +71,7 @@ pub(crate) fn leases(objects: &Objects, now: Timestamp) -> Found {
 
 /// Compares the clocks of this machine and of the providers with that of the API server. `difference` is that of this
 /// machine.
-pub(crate) fn clocks(objects: &Objects, difference: Option<SignedDuration>) -> Found {
+pub(super) fn clocks(objects: &Objects, difference: Option<SignedDuration>) -> Found {
     let describe = |clock: String, difference: SignedDuration| {
         let direction = if difference.is_negative() { "behind" } else { "ahead of" };
         let seconds = difference.abs().as_secs();
@@ -107,7 +108,7 @@ fn clients(object: &DynamicObject) -> Vec<&Value> {
 }
 
 /// Checks the Service and the authority of each webhook.
-pub(crate) fn webhooks(objects: &Objects, now: Timestamp) -> Found {
+pub(super) fn webhooks(objects: &Objects, now: Timestamp) -> Found {
     let kinds = ["ValidatingWebhookConfiguration", "MutatingWebhookConfiguration", "CustomResourceDefinition"];
     let all: Vec<_> = kinds.iter().flat_map(|kind| objects.of_kind(kind)).collect();
     if all.is_empty() {
@@ -160,7 +161,7 @@ fn has_endpoint(objects: &Objects, namespace: &str, service: &str) -> bool {
 }
 
 /// Checks that no objects are stored in a version that is not the current one. Such a version cannot be removed.
-pub(crate) fn stored_versions(objects: &Objects) -> Found {
+pub(super) fn stored_versions(objects: &Objects) -> Found {
     let definitions: Vec<_> = objects.of_kind("CustomResourceDefinition").collect();
     if definitions.is_empty() {
         return skip("no CustomResourceDefinitions with the label cluster.x-k8s.io/provider can be read");

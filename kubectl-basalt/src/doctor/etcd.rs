@@ -1,0 +1,83 @@
+//! Checks of the etcd members of workload clusters.
+
+use std::net::IpAddr;
+
+use kube::core::DynamicObject;
+use serde_json::Value;
+
+use super::{
+    Level, listed,
+    versions::{image_tag, release},
+};
+use crate::{
+    cluster::ClusterView,
+    object::{ObjectReference, Objects, deleted, kind, text},
+};
+
+/// The first release of etcd 3.5 that can be upgraded to 3.6. The control plane provider has the same limit.
+const FIRST_SAFE_ETCD: (u64, u64, u64) = (3, 5, 20);
+/// Configuration of etcd in a `KubeadmControlPlane`.
+const SPEC: &str = "/spec/kubeadmConfigSpec/clusterConfiguration/etcd";
+
+/// Port on which members serve clients, such as a backup or a repair.
+pub const CLIENT_PORT: u16 = 2379;
+
+/// What was found at the control plane of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Members {
+    /// Images of the etcd Pods; empty if they could not be read.
+    pub images: Vec<String>,
+    /// Addresses of machines that do not accept connections at [`CLIENT_PORT`].
+    pub unreachable: Vec<IpAddr>,
+}
+
+/// Returns the Clusters whose control plane machines run etcd, with the addresses of those that have joined.
+pub fn clusters_with_members(objects: &Objects) -> Vec<(ObjectReference, Vec<IpAddr>)> {
+    let address = |machine: &DynamicObject| {
+        let all = machine.data.pointer("/status/addresses").and_then(Value::as_array)?;
+        all.iter().find(|address| address["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
+    };
+    let views = objects.of_kind("Cluster").map(|cluster| ClusterView::new(objects, cluster));
+    let clusters = views.filter(ClusterView::is_initialized).filter_map(|view| {
+        let group = view.groups.iter().find(|group| group.is_control_plane)?;
+        let owner = group.owner.filter(|owner| kind(owner) == "KubeadmControlPlane")?;
+        let machines = group.machines.iter().map(|machine| machine.object);
+        let joined =
+            machines.filter(|machine| deleted(machine).is_none() && !text(machine, "/status/nodeRef/name").is_empty());
+        let is_local = owner.data.pointer(&format!("{SPEC}/external/endpoints")).is_none();
+        is_local.then(|| (ObjectReference::of(view.object), joined.filter_map(address).collect()))
+    });
+    clusters.collect()
+}
+
+/// Checks the releases of the running members, if they were read, and that in the spec.
+pub(super) fn version(view: &ClusterView<'_>, members: Option<&Members>) -> Option<(Level, String)> {
+    let owner = view.groups.iter().find(|group| group.is_control_plane)?.owner?;
+    let is_old = |tag: &&str| release(tag).is_some_and(|release| release < FIRST_SAFE_ETCD);
+    let running: Vec<_> = members.iter().flat_map(|members| &members.images).map(|image| image_tag(image)).collect();
+    let old: Vec<_> = running.iter().copied().filter(is_old).collect();
+    let is_known = !running.is_empty() && running.iter().all(|tag| release(tag).is_some());
+    let subject = match (old.first(), text(owner, &format!("{SPEC}/local/imageTag"))) {
+        (Some(tag), _) => format!("etcd {tag} on {} of {} members", old.len(), running.len()),
+        (None, tag) if is_old(&tag) => format!("etcd {tag}"),
+        _ if members.is_some() && !is_known => {
+            return Some((Level::Skipped, "the releases of the running members are not known".to_owned()));
+        }
+        _ => return None,
+    };
+    let message = format!(
+        "{subject} cannot be upgraded safely to 3.6, which Kubernetes 1.34 and later install; set \
+         clusterConfiguration.etcd.local.imageTag to release 3.5.26 or a later 3.5 release before"
+    );
+    Some((Level::Warning, message))
+}
+
+pub(super) fn port(members: &Members) -> Option<(Level, String)> {
+    let addresses: Vec<_> = members.unreachable.iter().map(IpAddr::to_string).collect();
+    let message = format!(
+        "port {CLIENT_PORT} of {} cannot be reached from this machine; without the API server, a backup or a repair \
+         of etcd needs a login on the nodes",
+        listed(&addresses)
+    );
+    (!addresses.is_empty()).then_some((Level::Warning, message))
+}

@@ -1,0 +1,297 @@
+//! Checks a management cluster for problems that have not stopped anything yet.
+
+mod clusters;
+pub mod etcd;
+mod installation;
+mod pools;
+mod silence;
+pub mod sites;
+mod versions;
+
+use std::{
+    collections::BTreeMap,
+    fmt::{self, Write},
+};
+
+use jiff::{SignedDuration, Timestamp};
+use kube::{ResourceExt, core::DynamicObject};
+use serde::Serialize;
+
+pub use self::clusters::required_secrets;
+use self::{etcd::Members, sites::Sites};
+use crate::{
+    cluster::ClusterView,
+    object::{ObjectReference, Objects},
+};
+
+/// What was read in addition to the objects. Parts that were not read are `None`.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// Time of the API server.
+    pub now: Timestamp,
+    /// Difference of the local clock to it.
+    pub clock_difference: Option<SignedDuration>,
+    /// Rights that the user lacks, by the commands that need them.
+    pub missing_rights: Option<BTreeMap<&'static str, Vec<String>>>,
+    /// Secrets that do not exist.
+    pub missing_secrets: Option<Vec<ObjectReference>>,
+    /// What the adapter found at the sites.
+    pub sites: Option<Sites>,
+    /// Members of etcd by Cluster.
+    pub members: Option<BTreeMap<ObjectReference, Members>>,
+    /// What could not be read, and why.
+    pub unreadable: Vec<String>,
+}
+
+/// Result of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub enum Level {
+    /// There is no problem.
+    Ok,
+    /// The check was not possible.
+    Skipped,
+    /// An annotation accepts a warning or a failure for some time.
+    Silenced,
+    /// Something will fail later.
+    Warning,
+    /// Something fails.
+    Failure,
+}
+
+/// A check with its result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Check {
+    /// Stable name of the check.
+    pub id: &'static str,
+    /// Its result.
+    pub level: Level,
+    /// What was found.
+    pub message: String,
+}
+
+/// Result of `doctor`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Diagnosis {
+    /// All checks.
+    pub checks: Vec<Check>,
+    /// Objects that could not be read, and why. The result is incomplete if there are any.
+    pub unreadable: Vec<String>,
+}
+
+impl Diagnosis {
+    /// Runs all checks.
+    pub fn new(objects: &Objects, facts: &Facts) -> Self {
+        let mut outcomes = check_installation(objects, facts);
+        outcomes.extend(check_clusters(objects, facts));
+        outcomes.extend(check_sites(facts.sites.as_ref()));
+        let ids: Vec<_> = outcomes.iter().map(|outcome| outcome.id).chain(sites::CHECKS.map(|(id, ..)| id)).collect();
+        let invalid = silence::invalid(objects, &ids);
+        outcomes.extend((!invalid.is_empty()).then(|| Outcome::of("silences", invalid)));
+        let checks = outcomes.into_iter().flat_map(|outcome| outcome.into_checks(objects, facts)).collect();
+        Self { checks, unreadable: facts.unreadable.clone() }
+    }
+
+    /// Returns the exit code: 0 without failures, 1 with failures, 2 if something could not be read.
+    pub fn exit_code(&self) -> u8 {
+        let has_failed = self.checks.iter().any(|check| check.level == Level::Failure);
+        match (has_failed, self.unreadable.is_empty()) {
+            (true, _) => 1,
+            (false, true) => 0,
+            (false, false) => 2,
+        }
+    }
+
+    /// Returns the checks as text.
+    pub fn to_text(&self) -> Result<String, fmt::Error> {
+        let mut text = String::new();
+        for check in &self.checks {
+            let level = match check.level {
+                Level::Ok => "OK",
+                Level::Skipped => "SKIP",
+                Level::Silenced => "MUTED",
+                Level::Warning => "WARN",
+                Level::Failure => "FAIL",
+            };
+            writeln!(text, "{level:<5} {:<16} {}", check.id, check.message)?;
+        }
+        for unreadable in &self.unreadable {
+            writeln!(text, "NOT READ  {unreadable}")?;
+        }
+        let count = |level| self.checks.iter().filter(|check| check.level == level).count();
+        let (failures, warnings) = (count(Level::Failure), count(Level::Warning));
+        writeln!(text, "Failures: {failures}. Warnings: {warnings}. Nothing was changed.")?;
+        Ok(text)
+    }
+}
+
+/// What a check found.
+type Found = Vec<(Level, String)>;
+/// The same with the objects whose annotations can silence it.
+type Findings<'a> = Vec<(Option<&'a DynamicObject>, Level, String)>;
+
+/// The findings of a check, and how to report them.
+struct Outcome<'a> {
+    id: &'static str,
+    findings: Findings<'a>,
+    /// Resources without which the findings are not reliable.
+    needed: &'static [&'static str],
+    /// Message if there are no findings.
+    ok: String,
+}
+
+impl<'a> Outcome<'a> {
+    fn of_objects(id: &'static str, findings: Findings<'a>) -> Self {
+        Self { id, findings, needed: &[], ok: String::new() }
+    }
+
+    fn of(id: &'static str, found: Found) -> Self {
+        Self::of_objects(id, found.into_iter().map(|(level, message)| (None, level, message)).collect())
+    }
+
+    fn needs(self, needed: &'static [&'static str]) -> Self {
+        Self { needed, ..self }
+    }
+
+    fn otherwise(self, ok: impl Into<String>) -> Self {
+        Self { ok: ok.into(), ..self }
+    }
+
+    fn into_checks(self, objects: &Objects, facts: &Facts) -> Vec<Check> {
+        let Self { id, findings, needed, ok } = self;
+        let mut unreadable = facts.unreadable.iter().filter_map(|error| error.split(':').next());
+        if let Some(resource) = unreadable.find(|resource| needed.contains(resource)) {
+            return vec![Check { id, level: Level::Skipped, message: format!("{resource} cannot be read") }];
+        }
+        if findings.is_empty() {
+            return vec![Check { id, level: Level::Ok, message: ok }];
+        }
+        let checks = findings.into_iter().map(|(object, level, message)| {
+            match silence::find(objects, object, id, facts.now).filter(|_| level >= Level::Warning) {
+                Some(silence) => Check { id, level: Level::Silenced, message: format!("{message} ({silence})") },
+                None => Check { id, level, message },
+            }
+        });
+        checks.collect()
+    }
+}
+
+fn check_installation<'a>(objects: &Objects, facts: &Facts) -> Vec<Outcome<'a>> {
+    const CRDS: &str = "customresourcedefinitions";
+    vec![
+        Outcome::of("rights", rights(facts)).otherwise("you have the rights for all commands of this plugin"),
+        Outcome::of("versions", versions::images(objects))
+            .needs(&["deployments"])
+            .otherwise(versions::describe(objects)),
+        Outcome::of("contract", versions::contract(objects))
+            .needs(&[CRDS])
+            .otherwise("all providers implement the contract v1beta2"),
+        Outcome::of("providers", installation::providers(objects))
+            .needs(&["deployments"])
+            .otherwise("all replicas of the providers are ready"),
+        Outcome::of("leases", installation::leases(objects, facts.now))
+            .needs(&["deployments", "leases"])
+            .otherwise("a replica of each provider is the leader"),
+        Outcome::of("webhooks", installation::webhooks(objects, facts.now))
+            .needs(&["validatingwebhookconfigurations", "mutatingwebhookconfigurations", CRDS, "endpointslices"])
+            .otherwise("the webhooks of the providers can be called"),
+        Outcome::of("stored-versions", installation::stored_versions(objects))
+            .needs(&[CRDS])
+            .otherwise("all objects are stored in the current version of their kind"),
+        Outcome::of("clocks", installation::clocks(objects, facts.clock_difference))
+            .needs(&["deployments", "leases"])
+            .otherwise("the clocks of this machine, the providers and the API server agree"),
+    ]
+}
+
+fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
+    const CONTROL_PLANES: &str = "kubeadmcontrolplanes";
+    let mut views: Vec<_> = objects.of_kind("Cluster").map(|cluster| ClusterView::new(objects, cluster)).collect();
+    views.sort_by_key(|view| (view.object.namespace(), view.object.name_any()));
+    let each = |id, check: &dyn Fn(&ClusterView<'_>) -> Option<(Level, String)>| {
+        let findings = views.iter().filter_map(|view| {
+            let (level, message) = check(view)?;
+            Some((Some(view.object), level, format!("{}: {message}", name(view.object))))
+        });
+        Outcome::of_objects(id, findings.collect())
+    };
+    let members = |view: &ClusterView<'_>| facts.members.as_ref()?.get(&ObjectReference::of(view.object));
+    let (etcd_port, compared) = match facts.members {
+        Some(_) => (each("etcd-port", &|view| etcd::port(members(view)?)), "spec or member"),
+        None => (Outcome::of("etcd-port", skip("use --network to check the running members of etcd")), "spec"),
+    };
+    let backup = if views.iter().any(|view| view.object.annotations().contains_key(clusters::LAST_BACKUP)) {
+        each("backup", &|view| clusters::backup(view, facts.now))
+    } else {
+        Outcome::of("backup", skip(&format!("no Cluster has the annotation {}", clusters::LAST_BACKUP)))
+    };
+    let secrets = facts.missing_secrets.as_deref().map(clusters::secrets);
+    vec![
+        Outcome::of("core-version", clusters::core_version(objects))
+            .needs(&["clusters", "machinedeployments", "machinehealthchecks"])
+            .otherwise("no object was applied as cluster.x-k8s.io/v1beta1"),
+        each("paused", &clusters::paused).needs(&["clusters"]).otherwise("no cluster is paused"),
+        each("credentials", &clusters::credentials)
+            .needs(&["clusters", "dcsclusters"])
+            .otherwise("the sites accept all credentials"),
+        Outcome::of_objects("pool-size", pools::sizes(objects, &views))
+            .needs(&["clusters", "dcsiphostnamepools", "dcsmachinetemplates", CONTROL_PLANES, "machinedeployments"])
+            .otherwise("all pools have enough entries for a rollout"),
+        Outcome::of("datastores", clusters::datastores(objects))
+            .needs(&["events"])
+            .otherwise("no machine was created on an almost full datastore in the last hour"),
+        each("placement", &clusters::placement)
+            .needs(&["clusters", "dcsclusters", CONTROL_PLANES])
+            .otherwise("control plane VMs are kept on different hosts"),
+        each("startup-timeout", &clusters::startup_timeout)
+            .needs(&["clusters", "machines", "dcsmachines", "machinehealthchecks"])
+            .otherwise("health checks wait long enough for new machines"),
+        each("etcd", &|view| etcd::version(view, members(view)))
+            .needs(&["clusters", CONTROL_PLANES])
+            .otherwise(format!("no {compared} has a release of etcd that must be upgraded before Kubernetes 1.34")),
+        etcd_port
+            .needs(&["clusters", CONTROL_PLANES, "machines"])
+            .otherwise("this machine reaches all members of etcd"),
+        each("certificates", &|view| clusters::certificates(view, facts.now))
+            .needs(&["clusters", "machines"])
+            .otherwise("no certificate of a control plane expires within 30 days"),
+        backup.needs(&["clusters", "machines"]).otherwise("all clusters have a recent backup with all their machines"),
+        Outcome::of("secrets", secrets.unwrap_or_else(|| skip("use --secrets to check that Secrets exist")))
+            .needs(&["clusters", "dcsclusters", CONTROL_PLANES])
+            .otherwise("all Secrets exist"),
+    ]
+}
+
+fn check_sites<'a>(sites: Option<&Sites>) -> Vec<Outcome<'a>> {
+    let Some(sites) = sites else {
+        return vec![
+            Outcome::of("sites", skip("use --sites to check their clocks, DRS, datastores and hosts")),
+            Outcome::of("orphans", skip("use --sites to search for objects without owner")),
+        ];
+    };
+    let checks = sites::CHECKS.map(|(id, _, ok)| Outcome::of(id, sites.findings(id)).otherwise(ok));
+    let orphans = Outcome::of("orphans", sites.objects_without_owner()).otherwise("no site has objects without owner");
+    checks.into_iter().chain([orphans]).map(|outcome| outcome.needs(&["dcsclusters"])).collect()
+}
+
+fn rights(facts: &Facts) -> Found {
+    let Some(missing) = &facts.missing_rights else { return skip("the API server does not review your access") };
+    let messages =
+        missing.iter().map(|(commands, rights)| format!("for {commands}, you may not {}", rights.join(", ")));
+    messages.map(|message| (Level::Warning, message)).collect()
+}
+
+fn skip(reason: &str) -> Found {
+    vec![(Level::Skipped, reason.to_owned())]
+}
+
+fn name(object: &DynamicObject) -> String {
+    format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any())
+}
+
+/// Returns the first names.
+fn listed(names: &[String]) -> String {
+    const SHOWN: usize = 5;
+    let rest = names.len().saturating_sub(SHOWN);
+    let more = if rest == 0 { String::new() } else { format!(" and {rest} more") };
+    format!("{}{more}", names[..names.len().min(SHOWN)].join(", "))
+}

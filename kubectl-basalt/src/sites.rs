@@ -1,0 +1,120 @@
+//! Lets the adapter read the sites of `DCSClusters` with the credentials in their Secrets.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    io::{self, IsTerminal},
+};
+
+use anyhow::{Context, Result, bail};
+use k8s_openapi::api::core::v1::Secret;
+use kube::{
+    Api, Client, Error,
+    core::{DynamicObject, ObjectList},
+};
+use kubectl_basalt::{
+    doctor::sites::Sites,
+    object::Objects,
+    orphans::{self, Site},
+};
+
+use crate::{adapter::Adapter, read};
+
+/// Resources whose complete lists the adapter compares with a site.
+pub const COMPARED: [&str; 3] = ["dcsmachines", "dcsiphostnamepools", "dcsclusters"];
+
+/// Lists the objects without owner at the sites of a namespace, or of all.
+pub async fn orphans(client: &Client, namespace: Option<&str>) -> Result<orphans::Report> {
+    let mut input = Vec::new();
+    let mut clusters = String::new();
+    for plural in COMPARED {
+        clusters = read::complete_list(client, plural).await?;
+        input.extend_from_slice(clusters.as_bytes());
+    }
+    input.extend(serde_json::to_vec(&read::management_cluster(client).await?)?);
+    let clusters: ObjectList<DynamicObject> = serde_json::from_str(&clusters)?;
+    let sites = orphans::sites(&Objects::new(clusters.items), namespace);
+    let mut report = orphans::Report::default();
+    report.unreadable = run_at_each(client, &sites, "orphans", &input, |_, output| report.add(output)).await?;
+    Ok(report)
+}
+
+/// Checks the sites of a namespace, or of all. Also returns what could not be read.
+pub async fn check(client: &Client, objects: &Objects, namespace: Option<&str>) -> (Sites, BTreeSet<String>) {
+    let mut found = Sites::default();
+    let add = |site: &str, output: &str| {
+        found.checked.push((site.to_owned(), serde_json::from_str(output)?));
+        Ok(())
+    };
+    let errors = run_at_each(client, &orphans::sites(objects, namespace), "check", &[], add).await;
+    let describe = |error: anyhow::Error| format!("sites: {error:#}");
+    let mut unreadable = BTreeSet::from_iter(errors.unwrap_or_else(|error| vec![describe(error)]));
+    found.has_unchecked = !unreadable.is_empty();
+    if !found.has_failed_login() {
+        match orphans(client, namespace).await {
+            Ok(report) => unreadable.extend(found.orphans.insert(report).unreadable.clone()),
+            Err(error) => unreadable.extend([describe(error)]),
+        }
+    }
+    (found, unreadable)
+}
+
+/// Runs a command of the adapter once for each site, with its Secret after `input`. `add` gets the name of the site and
+/// the output. Returns the sites that could not be read, and why.
+async fn run_at_each(
+    client: &Client,
+    sites: &BTreeSet<Site>,
+    command: &str,
+    input: &[u8],
+    mut add: impl FnMut(&str, &str) -> serde_json::Result<()>,
+) -> Result<Vec<String>> {
+    if sites.is_empty() {
+        return Ok(Vec::new());
+    }
+    let adapter = Adapter::find(client).await?;
+    let (mut done, mut unreadable) = (HashSet::new(), Vec::new());
+    for site in sites {
+        let name = format!("site of Secret {}/{}", site.secret.namespace, site.secret.name);
+        let result = async {
+            if let Some(refusal) = &site.refusal {
+                bail!("{refusal}");
+            }
+            let secret = credentials(client, site).await?;
+            if !done.contains(&destination(&secret)) {
+                if io::stderr().is_terminal() {
+                    eprintln!("Running `{command}` for the {name} …");
+                }
+                let input = [input, &serde_json::to_vec(&secret)?, b"\n"].concat();
+                add(&name, &adapter.run(command, &input).await?).context("the provider has another version")?;
+                done.insert(destination(&secret));
+            }
+            Ok(())
+        };
+        if let Err(error) = result.await {
+            unreadable.push(format!("{name}: {error:#}"));
+        }
+    }
+    Ok(unreadable)
+}
+
+/// Reads the Secret of a site, with the ID of the site.
+async fn credentials(client: &Client, site: &Site) -> Result<Secret> {
+    let api: Api<Secret> = Api::namespaced(client.clone(), &site.secret.namespace);
+    let mut secret = match api.get(&site.secret.name).await {
+        Err(Error::Api(status)) if status.code == 403 => bail!("the right to get it is missing"),
+        result => result?,
+    };
+    if !site.id.is_empty() {
+        secret.string_data = Some([("site".to_owned(), site.id.clone())].into());
+    }
+    Ok(secret)
+}
+
+/// Returns the endpoint and the site that a Secret selects. The values identify a site, and must not be printed.
+fn destination(secret: &Secret) -> [Vec<u8>; 2] {
+    let value = |key: &str| {
+        let written = secret.string_data.as_ref().and_then(|data| Some(data.get(key)?.clone().into_bytes()));
+        let value = written.or_else(|| Some(secret.data.as_ref()?.get(key)?.0.clone())).unwrap_or_default();
+        value.trim_ascii().to_vec()
+    };
+    ["endpoint", "site"].map(value)
+}
