@@ -26,7 +26,8 @@ const SCALING: &[&str] = &["cluster-put-rule", "remove-etcd-member", "vrm-change
 /// Effects that it may reach. Leadership of etcd is moved only if the deleted machine has it.
 const OPTIONAL_SCALING: &[&str] = &["cluster-delete-rule", "move-etcd-leader"];
 
-/// Crashes before and after each effect, once each, during the life of one cluster.
+/// Crashes before and after each effect, once each, during the life of a cluster. Points that it misses must be reached
+/// in a second one.
 pub async fn at_every_effect(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     let mut points = CrashPoint::all();
     points.retain(|point| !SLOW.contains(&point.effect));
@@ -35,7 +36,12 @@ pub async fn at_every_effect(environment: &mut Environment, shapes: &[Shape], pr
         let unreached = run(environment, shape, &points, progress).await?;
         progress.line(format!("    {} of {} crash points reached", points.len() - unreached.len(), points.len()));
         let is_expected = |name: &str| expected.keys().any(|prefix| name.starts_with(prefix.as_str()));
-        fail_if_any(unreached.into_iter().filter(|name| !is_expected(name)))?;
+        // A crash for one machine can end the process just before it reaches a point for another one.
+        let mut missed = points.clone();
+        missed.retain(|point| unreached.contains(&point.name()) && !is_expected(&point.name()));
+        if !missed.is_empty() {
+            fail_if_any(run(environment, shape, &missed, progress).await?.into_iter())?;
+        }
     }
     Ok(())
 }
