@@ -3,8 +3,6 @@
 //! `states.jsonl` was recorded with `kubectl get --output json --show-managed-fields`. Each state begins with a line
 //! that names it, followed by the fields that changed since the previous state. Fields that are not read are left out.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};

@@ -1,5 +1,4 @@
 //! Timeouts of the clients, and their errors for responses of an overloaded server, over real connections.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "helpers of tests fail as tests do")]
 
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Links in the documentation lead to existing files and headings, and the manual's table of contents is complete.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{fs, path::Path, process::Command};
 
 use xtask::{command, paths};

@@ -1,5 +1,4 @@
 //! Compares the CRDs with those of the pinned Cluster API release. Every difference needs a documented reason.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 use std::fs;
 

@@ -1,6 +1,5 @@
 //! Runs the provider against an in-memory management cluster and checks which objects it writes and which it leaves
 //! unchanged. The tests act as the other controllers.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 mod running;
 mod workload;

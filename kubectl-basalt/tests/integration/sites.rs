@@ -1,7 +1,5 @@
 //! Runs `kubectl basalt orphans` and `doctor --sites` with an API server that executes the adapter's commands.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{fs, process::Output, time::Duration};
 
 use futures::{SinkExt, StreamExt};

@@ -1,7 +1,5 @@
 //! Crates outside `e2e/` must not depend on the test platform.
 
-#![allow(clippy::unwrap_used)]
-
 use std::path::Path;
 
 use serde_json::Value;

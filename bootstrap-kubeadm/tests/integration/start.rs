@@ -1,7 +1,5 @@
 //! Errors of the process at its start.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
-
 use std::{fs, process::Command};
 
 /// Starts the manager with an argument and a setting, and returns its last line of errors.

@@ -1,5 +1,4 @@
 //! An API server whose responses the test controls one by one, in paused time.
-#![allow(dead_code)] // Each test file uses a part of this module.
 
 use std::{convert::Infallible, time::Duration};
 

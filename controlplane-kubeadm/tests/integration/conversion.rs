@@ -1,6 +1,5 @@
 //! Tests that conversions between API versions lose no data: documents generated from the schemas are converted to the
 //! other version and back.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,5 @@
 //! Every reason that a provider can write has an entry in the registry.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

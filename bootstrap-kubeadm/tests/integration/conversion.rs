@@ -1,5 +1,4 @@
 //! Tests that conversions are lossless: documents generated from the schemas are converted there and back.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 use std::sync::LazyLock;
 

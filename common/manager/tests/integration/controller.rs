@@ -1,7 +1,4 @@
 //! A complete manager against an API server whose responses the test controls.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "helpers of tests fail as tests do")]
-
-mod stub;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -18,12 +15,13 @@ use manager::{
 };
 use parking_lot::Mutex;
 use serde_json::json;
-use stub::{Stub, object, stub};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::Instant,
 };
+
+use crate::stub::{Stub, object, stub};
 
 #[derive(Parser)]
 struct Cli {

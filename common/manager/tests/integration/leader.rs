@@ -1,7 +1,4 @@
 //! Leader election against an API server that is slow, unreachable or written to by another process.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "helpers of tests fail as tests do")]
-
-mod stub;
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,9 +8,10 @@ use manager::{
     random::SystemRandom,
 };
 use serde_json::{Value, json};
-use stub::{Stub, StubRequest, stub};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
+
+use crate::stub::{Stub, StubRequest, stub};
 
 const LEASE: Duration = Duration::from_secs(15);
 const DEADLINE: Duration = Duration::from_secs(10);

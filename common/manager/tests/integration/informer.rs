@@ -1,7 +1,4 @@
 //! Informers against an API server that fails in various ways.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "helpers of tests fail as tests do")]
-
-mod stub;
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,9 +7,10 @@ use kube::ResourceExt;
 use manager::{Informer, ObjectKey, random::SystemRandom};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use stub::{Stub, object, stub};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::stub::{Stub, object, stub};
 
 struct Cache {
     informer: Informer<ConfigMap>,

@@ -1,7 +1,5 @@
 //! Checks of `doctor` on small clusters.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{collections::BTreeMap, fs, path::Path};
 
 use base64::{Engine, engine::general_purpose::STANDARD};

@@ -1,0 +1,7 @@
+//! Tests of the commands, with recorded states and API servers in the test process.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "helpers of tests fail as tests do")]
+
+mod doctor;
+mod registry;
+mod sites;
+mod states;
