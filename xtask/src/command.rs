@@ -2,7 +2,7 @@
 
 use std::{
     env,
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     io::{BufRead, BufReader, Read},
     process::{Command, Stdio},
     thread,
@@ -21,8 +21,13 @@ pub fn cargo() -> Command {
 
 /// Like [`cargo`], with a low priority, so that it hardly slows down other processes.
 pub fn background_cargo() -> Command {
+    background(cargo_program())
+}
+
+/// Returns a command with a low priority in the workspace.
+pub fn background(program: impl AsRef<OsStr>) -> Command {
     let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(cargo_program()).current_dir(paths::workspace());
+    nice.args(["-n", "19"]).arg(program).current_dir(paths::workspace());
     nice
 }
 

@@ -57,7 +57,7 @@ impl Prepared {
     }
 
     /// Runs the simulator to build the guest images. It shows its own progress.
-    fn build_images(&self, previous_kubernetes: Option<&Path>) -> Result<()> {
+    pub fn build_images(&self, previous_kubernetes: Option<&Path>) -> Result<()> {
         let mut build = Command::new(self.binaries.join("basalt-dcs-simulator"));
         build.args(["image", "build", "--toolchain-bin"]).arg(&self.toolchain).arg("--cache").arg(&self.images);
         if let Some(dir) = previous_kubernetes {
@@ -114,23 +114,12 @@ fn require_root() -> Result<()> {
 }
 
 /// Prepares everything for sandbox guests. Requires root.
-pub fn prepare(assets: Option<&Path>, build: Build, progress: &Progress) -> Result<Prepared> {
-    let prepared = prepare_without_images(assets, build, progress)?;
-    prepared.build_images(None)?;
-    Ok(prepared)
-}
-
-/// Like [`prepare`], with images that also contain the previous minor version of Kubernetes.
-pub fn prepare_for_upgrades(assets: Option<&Path>, progress: &Progress) -> Result<Prepared> {
-    let prepared = prepare_without_images(assets, Build::Debug, progress)?;
-    prepared.build_images(Some(&toolchain::previous_kubernetes(progress)?))?;
-    Ok(prepared)
-}
-
-fn prepare_without_images(assets: Option<&Path>, build: Build, progress: &Progress) -> Result<Prepared> {
+fn prepare(assets: Option<&Path>, build: Build, progress: &Progress) -> Result<Prepared> {
     require_root()?;
     packages::ensure(progress)?;
-    prepare_processes(assets, build, progress)
+    let prepared = prepare_processes(assets, build, progress)?;
+    prepared.build_images(None)?;
+    Ok(prepared)
 }
 
 /// Prepares the third-party binaries and those of this project, but no guests. Does not require root.

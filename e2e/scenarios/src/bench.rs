@@ -21,7 +21,7 @@ use crate::{
 pub async fn run(inputs: &Inputs, replicas: &Replicas, progress: &Progress) -> Result<()> {
     let &Replicas { control_plane, workers } = replicas;
     let shape = Shape { control_plane, workers, ..Shape::new("bench", demo::pinned_version()?, Network::ISOLATED) };
-    let setup = Setup { balancers: vec![shape.balancer()], ..Setup::default() };
+    let setup = Setup { balancers: vec![shape.balancer()], real_time: true, ..Setup::default() };
     let mut environment = Environment::start("bench", shape.network, inputs, &setup, progress).await?;
     let result = tokio::select! {
         result = measure(&mut environment, &shape, &inputs.binaries, progress) => result,

@@ -46,7 +46,9 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     let Replicas { control_plane, workers } = options.replicas;
     let network = Network::new(options.guests)?;
     let shape = Shape { control_plane, workers, boot: options.boot, ..Shape::new("demo", version, network) };
-    let setup = Setup { balancers: vec![shape.balancer()], ..Setup::default() };
+    // Memory guests boot so quickly that they would only wait for the site.
+    let real_time = options.guests != Guests::Memory;
+    let setup = Setup { balancers: vec![shape.balancer()], real_time, ..Setup::default() };
     let mut environment = Environment::start("demo", shape.network, inputs, &setup, progress).await?;
     let result = tokio::select! {
         result = show(&mut environment, &shape, options.keep, progress) => result,

@@ -58,7 +58,7 @@ pub struct Setup {
     pub kubeadm: Managers,
     /// Inventory of the site, if it is not the default.
     pub inventory: Option<Value>,
-    /// Whether the site of memory guests is as slow as a real one, and its requests are limited.
+    /// Whether the site is as slow as a real one, and its requests are limited.
     pub real_time: bool,
     /// Further arguments of core Cluster API.
     pub core_arguments: Vec<String>,
@@ -123,7 +123,7 @@ impl Environment {
             None => Site::start(&network, inputs, &dir, setup).await?,
         };
         let crash_points = CrashPoints::create(dir.join("crash-points"))?;
-        let adapter = site.start_adapter(network.guests, inputs, &dir, &crash_points)?;
+        let adapter = site.start_adapter(inputs, &dir, &crash_points)?;
         stage.done(network.endpoint());
 
         let stage = progress.stage("providers");
@@ -197,7 +197,7 @@ impl Environment {
             }
         }
         if self.adapter.ended().is_some_and(has_crashed) {
-            self.adapter = self.site.start_adapter(self.network.guests, &self.inputs, &self.dir, &self.crash_points)?;
+            self.adapter = self.site.start_adapter(&self.inputs, &self.dir, &self.crash_points)?;
         }
         let managers = self.managers.iter_mut().map(|(_, process)| process);
         let others = self.site.process.iter_mut().chain([&mut self.adapter]).chain(&mut self.management.processes);

@@ -57,12 +57,9 @@ impl Site {
             fs::write(&file, inventory.to_string())?;
             simulator.arg("--site-file").arg(file);
         }
+        simulator.args(["--latency-scale", if setup.real_time { "1" } else { "0.02" }]);
         match network.guests {
-            // Memory guests boot so quickly that they would only wait for the site.
-            Guests::Memory => {
-                let scale = if setup.real_time { "1" } else { "0.02" };
-                simulator.args(["--guests=memory", "--strict-kubeadm", "--latency-scale", scale])
-            }
+            Guests::Memory => simulator.args(["--guests=memory", "--strict-kubeadm"]),
             Guests::Sandbox => {
                 simulator.args(["--guests=sandbox", "--bridge", BRIDGE]).arg("--image-dir").arg(&inputs.images)
             }
@@ -107,21 +104,15 @@ impl Site {
     }
 
     /// Starts the adapter.
-    pub fn start_adapter(
-        &self,
-        guests: Guests,
-        inputs: &Inputs,
-        dir: &Path,
-        crash_points: &CrashPoints,
-    ) -> Result<Process> {
+    pub fn start_adapter(&self, inputs: &Inputs, dir: &Path, crash_points: &CrashPoints) -> Result<Process> {
         let mut adapter = Command::new(inputs.binaries.join("basalt-dcs-adapter"));
         adapter
             .arg("serve")
             .arg(format!("--socket={}", adapter_socket(dir).display()))
             .arg(format!("--ca-file={}", self.ca.display()))
             .env(fault::VARIABLE, crash_points.folder());
-        if guests == Guests::Memory && !self.real_time {
-            // No other clients use this site, and with the default limit, memory guests would wait for the adapter.
+        if !self.real_time {
+            // No other clients use this site, and with the default limit, scenarios would wait for the adapter.
             adapter.arg("--calls-per-second=100");
         }
         Process::start("dcs-adapter", &mut adapter, &dir.join("logs"))

@@ -1,0 +1,127 @@
+//! `cargo xtask test`: runs all tests in tiers, and prints the totals.
+//!
+//! Scenarios mostly wait, and the other tiers mostly compute. So the scenarios start as soon as the programs are built,
+//! and the other tiers run beside them, one after another.
+
+mod tally;
+mod tiers;
+
+use std::{
+    panic,
+    path::PathBuf,
+    process::ExitCode,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::Result;
+use clap::{Args, ValueEnum};
+use xtask::{fleet::name, packages, progress::Progress, toolchain};
+
+use self::tally::Tally;
+use crate::environment::{self, Build, Prepared};
+
+/// Options of `cargo xtask test`.
+#[derive(Args)]
+pub struct Options {
+    /// Run only these tiers [default: all]
+    #[arg(long, value_enum)]
+    tier: Vec<Tier>,
+    /// Run only tests and scenarios whose name contains this text
+    #[arg(long)]
+    filter: Option<String>,
+    /// Also run tests that take too long for CI
+    #[arg(long)]
+    soak: bool,
+    /// Record the responses of a real cluster again, as the reference for memory guests. Use it with `--tier node
+    /// --filter conformance`
+    #[arg(long)]
+    record: bool,
+    /// Directory with `etcd`, `kube-apiserver` and `kubectl` to use instead of building them
+    #[arg(long, env = toolchain::USER_ASSETS, value_name = "DIR")]
+    assets: Option<PathBuf>,
+}
+
+impl Options {
+    fn wants(&self, tier: Tier) -> bool {
+        self.tier.is_empty() || self.tier.contains(&tier)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Tier {
+    /// Formatting, clippy and generated files
+    Lint,
+    /// Unit tests, property tests and snapshots. Servers run in the test's own process
+    Unit,
+    /// Controllers in thousands of simulated environments
+    Simulation,
+    /// CRDs, webhooks and RBAC with a real etcd and API server
+    Api,
+    /// All components with memory guests
+    E2e,
+    /// All components with sandbox guests. Requires root
+    Node,
+}
+
+/// Lanes run at the same time, and the tiers of a lane one after another.
+const LANES: [&[Tier]; 3] = [&[Tier::Unit, Tier::Api, Tier::Lint, Tier::Simulation], &[Tier::E2e], &[Tier::Node]];
+
+/// Runs the selected tiers. If a tier fails, the others still run.
+pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
+    let prepared = prepare(options, progress)?;
+    let mut times = vec![("build".to_owned(), progress.elapsed())];
+    let run_lane = |lane: &[Tier]| -> Vec<_> {
+        let wanted = lane.iter().filter(|tier| options.wants(**tier));
+        wanted.map(|&tier| (tier, run_tier(tier, options, prepared.as_ref(), progress))).collect()
+    };
+    let lanes = thread::scope(|scope| {
+        let running = LANES.map(|lane| scope.spawn(|| run_lane(lane)));
+        running.map(|lane| lane.join().unwrap_or_else(|cause| panic::resume_unwind(cause)))
+    });
+    let mut total = Tally::default();
+    for (tier, (tally, time)) in lanes.into_iter().flatten() {
+        total += tally;
+        times.push((name(tier), time));
+    }
+    times.push(("in all".to_owned(), progress.elapsed()));
+    println!();
+    for (what, time) in times {
+        println!("{what:<12}{:>5} s", time.as_secs());
+    }
+    for failure in &total.failures {
+        println!("{failure}");
+    }
+    println!("{} passed, {} failed, {} skipped", total.passed, total.failed, total.skipped);
+    Ok(if total.failed == 0 && total.passed > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Installs packages, and builds the programs that several tiers run. Tiers that run at the same time must not do that
+/// themselves.
+fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared>> {
+    // For the page of the simulated site, the commands of the manual, and shell scripts.
+    for (tier, program) in [(Tier::Unit, "chromium"), (Tier::E2e, "jq"), (Tier::Lint, "shellcheck")] {
+        if options.wants(tier) {
+            packages::ensure_for_test(program, progress)?;
+        }
+    }
+    if options.wants(Tier::Node) && packages::is_root() {
+        packages::ensure(progress)?;
+    }
+    let assets = options.assets.as_deref();
+    if options.wants(Tier::E2e) {
+        environment::prepare_with_rivals(assets, progress).map(Some)
+    } else if options.wants(Tier::Api) || options.wants(Tier::Node) {
+        environment::prepare_processes(assets, Build::Debug, progress).map(Some)
+    } else {
+        Ok(None)
+    }
+}
+
+fn run_tier(tier: Tier, options: &Options, prepared: Option<&Prepared>, progress: &Progress) -> (Tally, Duration) {
+    let started = Instant::now();
+    let result = tiers::run(tier, options, prepared, progress);
+    let tally = result.unwrap_or_else(|error| Tally::of(&format!("tier {}", name(tier)), Err(error)));
+    println!("tier {} finished after {} s", name(tier), started.elapsed().as_secs());
+    (tally, started.elapsed())
+}

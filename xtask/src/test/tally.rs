@@ -1,0 +1,154 @@
+//! Runs test programs, and counts the results in their output.
+
+use std::{
+    io::{BufRead, BufReader, Read},
+    process::{Command, Stdio},
+    thread,
+};
+
+use anyhow::{Context, Result};
+use xtask::command;
+
+/// Maximum number of failures per test program that are repeated at the end.
+const RECAP: usize = 20;
+
+/// Number of passed, failed and skipped tests, and the messages of failed ones.
+#[derive(Default)]
+pub struct Tally {
+    pub passed: usize,
+    pub failed: usize,
+    pub skipped: usize,
+    pub failures: Vec<String>,
+}
+
+impl Tally {
+    /// Returns the tally of one check, and prints its failure.
+    pub fn of(name: &str, result: Result<()>) -> Self {
+        let Err(error) = result else { return Self { passed: 1, ..Self::default() } };
+        let failure = format!("FAILED {name}: {error:#}");
+        println!("{failure}");
+        Self { failed: 1, failures: vec![failure], ..Self::default() }
+    }
+
+    /// Returns the tally of a test that cannot run, and prints the reason.
+    pub fn skipped(name: &str, reason: &str) -> Self {
+        println!("skipped {name}: {reason}");
+        Self { skipped: 1, ..Self::default() }
+    }
+}
+
+impl std::ops::AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.passed += other.passed;
+        self.failed += other.failed;
+        self.skipped += other.skipped;
+        self.failures.extend(other.failures);
+    }
+}
+
+/// Runs a test program, prints its output with a prefix, and adds up the results that `read` finds in it. If the
+/// program fails without a failed test, for example because it does not compile, that counts as one failure.
+pub fn watch(command: &mut Command, prefix: &str, read: fn(&str) -> Option<Tally>) -> Result<Tally> {
+    let shown = command::display(command);
+    let mut child = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .with_context(|| format!("cannot start `{shown}`"))?;
+    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+    let (mut tally, mut errors) = (Tally::default(), Vec::new());
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            lines(stderr, |line| {
+                eprintln!("{prefix}{line}");
+                errors.extend(failure(line));
+            });
+        });
+        lines(stdout, |line| {
+            println!("{prefix}{line}");
+            tally.failures.extend(failure(line));
+            if let Some(found) = read(line) {
+                tally += found;
+            }
+        });
+    });
+    let status = child.wait().with_context(|| format!("cannot wait for `{shown}`"))?;
+    if status.success() {
+        return Ok(Tally { failures: Vec::new(), ..tally });
+    }
+    if tally.failed == 0 {
+        tally.failed = 1;
+        errors.push(format!("`{shown}` ended with {status}"));
+    }
+    tally.failures.extend(errors);
+    tally.failures.truncate(RECAP);
+    tally.failures.iter_mut().for_each(|line| line.insert_str(0, prefix));
+    Ok(tally)
+}
+
+/// Returns a line that reports a failure, truncated to a maximum length.
+fn failure(line: &str) -> Option<String> {
+    const LONGEST: usize = 1000;
+    let is_failure = line.starts_with("FAILED") || line.starts_with("error") || line.ends_with(" ... FAILED");
+    is_failure.then(|| line.chars().take(LONGEST).collect())
+}
+
+fn lines(pipe: Option<impl Read>, mut take: impl FnMut(&str)) {
+    for line in pipe.into_iter().flat_map(|pipe| BufReader::new(pipe).lines().map_while(Result::ok)) {
+        take(&line);
+    }
+}
+
+/// Parses a line such as `test result: ok. 3 passed; 0 failed; 1 ignored; …`.
+pub fn cargo_tally(line: &str) -> Option<Tally> {
+    let counts = line.strip_prefix("test result: ")?.split_once(". ")?.1;
+    tally(counts, "; ", ["passed", "failed", "ignored"])
+}
+
+/// Parses a line such as `node: 3 passed, 0 failed, 1 skipped`, from any tier of the `e2e` binary or the simulation.
+pub fn e2e_tally(line: &str) -> Option<Tally> {
+    let counts = ["simulation: ", "api: ", "e2e: ", "node: "].iter().find_map(|tier| line.strip_prefix(tier))?;
+    tally(counts, ", ", ["passed", "failed", "skipped"])
+}
+
+fn tally(counts: &str, separator: &str, names: [&str; 3]) -> Option<Tally> {
+    let count = |name: &str| {
+        let mut parts = counts.split(separator);
+        parts.find_map(|part| part.trim().strip_suffix(name)?.trim().parse().ok())
+    };
+    Some(Tally { passed: count(names[0])?, failed: count(names[1])?, skipped: count(names[2])?, failures: Vec::new() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closing_lines_are_read() {
+        let line = "test result: FAILED. 12 passed; 3 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.02s";
+        let found = cargo_tally(line).unwrap();
+        assert_eq!((found.passed, found.failed, found.skipped), (12, 3, 1));
+        for tier in ["node", "e2e", "api"] {
+            let found = e2e_tally(&format!("{tier}: 5 passed, 0 failed, 2 skipped")).unwrap();
+            assert_eq!((found.passed, found.failed, found.skipped), (5, 0, 2));
+        }
+        assert!(cargo_tally("test foo ... ok").is_none());
+    }
+
+    #[test]
+    fn the_end_tells_again_what_failed_and_what_ended_before_it_could_say() {
+        let run = |script: &str| watch(Command::new("sh").args(["-c", script]), "test-1  ", e2e_tally).unwrap();
+        let found = run(
+            "echo 'ok      one (3 s)'; echo 'FAILED  two (4 s): no node'; echo 'e2e: 1 passed, 1 failed, 0 skipped'; exit 1",
+        );
+        assert_eq!((found.passed, found.failed), (1, 1));
+        assert_eq!(found.failures, ["test-1  FAILED  two (4 s): no node"]);
+
+        let found = run("echo 'error: the port is taken' >&2; exit 1");
+        assert_eq!((found.passed, found.failed), (0, 1));
+        assert_eq!(found.failures[0], "test-1  error: the port is taken");
+        assert!(found.failures[1].ends_with("ended with exit status: 1"), "{:?}", found.failures);
+
+        assert!(run("echo 'error: none that counts' >&2").failures.is_empty());
+    }
+}
