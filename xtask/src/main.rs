@@ -4,6 +4,7 @@ mod clean;
 mod doctor;
 mod environment;
 mod generate;
+mod image;
 mod release;
 mod terms;
 mod test;
@@ -40,6 +41,8 @@ enum Task {
     },
     /// Build images, manifests and a clusterctl repository of the providers
     Release(release::Options),
+    /// Build the immutable image of nodes, as qcow2 and as OVF for DCS
+    Image(Box<image::Options>),
     /// Build the pinned versions of Kubernetes, etcd, core Cluster API, containerd and CoreDNS into the cache
     Toolchain(Peers),
     /// List missing system packages, and the command that installs them
@@ -170,6 +173,7 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Test(options) => test::run(&options, &progress),
         Task::Gen { check } => generate::run(check, &progress).map(|()| ExitCode::SUCCESS),
         Task::Release(options) => release::run(&options, &progress).map(|()| ExitCode::SUCCESS),
+        Task::Image(options) => image::run(&options, &progress).map(|()| ExitCode::SUCCESS),
         Task::Toolchain(peers) => {
             let bin = toolchain::ensure(peers.assets.as_deref(), &progress)?;
             println!("{}", bin.display());

@@ -30,8 +30,16 @@ pub fn find(program: &str) -> Option<PathBuf> {
 
 /// Returns the packages of [`NEEDED`] whose program is not installed.
 pub fn missing() -> Vec<&'static str> {
-    let absent = NEEDED.iter().filter(|(program, ..)| find(program).is_none());
-    absent.map(|(_, package, _)| *package).collect::<BTreeSet<_>>().into_iter().collect()
+    missing_of(&needed())
+}
+
+fn needed() -> Vec<(&'static str, &'static str)> {
+    NEEDED.iter().map(|(program, package, _)| (*program, *package)).collect()
+}
+
+fn missing_of<'a>(programs: &[(&str, &'a str)]) -> Vec<&'a str> {
+    let absent = programs.iter().filter(|(program, _)| find(program).is_none());
+    absent.map(|(_, package)| *package).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Returns the command that installs these packages.
@@ -39,10 +47,15 @@ pub fn install_command(packages: &[&str]) -> String {
     format!("apt-get update && apt-get install --yes --no-install-recommends {}", packages.join(" "))
 }
 
-/// Installs missing packages and prints their names. Without root, or on other distributions, it fails with the command
-/// to run.
+/// Installs the missing packages of [`NEEDED`], like [`require`].
 pub fn ensure(progress: &Progress) -> Result<()> {
-    let packages = missing();
+    require(&needed(), progress)
+}
+
+/// Installs the packages of missing programs or files, and prints their names. Without root, or on other distributions,
+/// it fails with the command to run.
+pub fn require(programs: &[(&str, &str)], progress: &Progress) -> Result<()> {
+    let packages = missing_of(programs);
     if packages.is_empty() {
         return Ok(());
     }
@@ -51,7 +64,7 @@ pub fn ensure(progress: &Progress) -> Result<()> {
         bail!("these system packages are missing: {}\nas root on Debian or Ubuntu: {install}", packages.join(", "));
     }
     install_packages(&packages, progress)?;
-    let left = missing();
+    let left = missing_of(programs);
     if !left.is_empty() {
         bail!("still missing after installation: {}", left.join(", "));
     }

@@ -238,11 +238,15 @@ pub fn previous_kubernetes(progress: &Progress) -> Result<PathBuf> {
 
 /// Returns the path of `kubectl`. Builds it if it is not in the cache.
 pub fn kubectl(progress: &Progress) -> Result<PathBuf> {
-    let built = MODULES.iter().find_map(|module| {
-        let (binary, package) = module.binaries.iter().find(|(binary, _)| *binary == "kubectl")?;
-        Some(module.cached(binary, package, progress))
-    });
-    built.context("kubectl is not pinned under e2e/toolchain")?
+    program(KUBERNETES.folder, "kubectl", progress)
+}
+
+/// Returns the path of a program of the module pinned in `e2e/toolchain/<folder>`. Builds it if it is not in the cache.
+pub fn program(folder: &str, name: &str, progress: &Progress) -> Result<PathBuf> {
+    let module = module(folder)?;
+    let found = module.binaries.iter().find(|(binary, _)| *binary == name);
+    let (binary, package) = found.with_context(|| format!("{name} is not pinned in e2e/toolchain/{folder}"))?;
+    module.cached(binary, package, progress)
 }
 
 /// Like [`ensure`], and includes upstream's kubeadm providers.

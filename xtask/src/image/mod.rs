@@ -1,0 +1,248 @@
+//! `cargo xtask image`: builds the node image that `infra-dcs/image` defines.
+
+mod mkosi;
+mod output;
+mod preload;
+mod programs;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use xtask::{command, packages, paths, progress::Progress};
+
+use self::{mkosi::Mkosi, programs::Programs};
+
+/// Programs that every build needs, and their Debian packages.
+const TOOLS: &[(&str, &str)] = &[
+    ("mmdebstrap", "mmdebstrap"),
+    ("python3", "python3"),
+    ("qemu-img", "qemu-utils"),
+    ("skopeo", "skopeo"),
+    ("tar", "tar"),
+];
+
+/// Options of `cargo xtask image`.
+#[derive(Args, Clone)]
+#[command(after_help = "\
+Examples:
+  cargo xtask image --kubernetes-version v1.36.8
+  cargo xtask image --kubernetes-version v1.36.4 --programs ./bin --image-archive kubeadm-images.tar
+  cargo xtask image --kubernetes-version v1.36.8 --guest-tools vmtools.tar.bz2 --ca company.crt --package tcpdump
+
+The build needs root on x86-64 Linux, and a Debian mirror. `basalt-dcs-adapter import` makes a VM template of the \
+result. See docs/node-image.md.")]
+pub struct Options {
+    /// Kubernetes version of the nodes, such as v1.36.8. Versions that are not pinned need --programs
+    #[arg(long, value_name = "VERSION")]
+    pub kubernetes_version: String,
+    /// Directory with kubeadm, kubelet, kubectl, containerd, containerd-shim-runc-v2 and ctr for x86-64 [default: build
+    /// the pinned versions]
+    #[arg(long, value_name = "DIR")]
+    pub programs: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "Container images")]
+    pub preload: preload::Options,
+    #[command(flatten, next_help_heading = "Additions")]
+    pub additions: Additions,
+    /// Debian mirror, as a URL or as a line of sources.list. Can be repeated [default: Debian's own, with security
+    /// updates]
+    #[arg(long, env = "BASALT_DEBIAN_MIRROR", value_name = "MIRROR", help_heading = "Build")]
+    pub mirror: Vec<String>,
+    /// Size of the system disk in GiB. Machines can have a larger one, but not a smaller one
+    #[arg(long, value_name = "GIB", default_value_t = 20, value_parser = clap::value_parser!(u32).range(10..=2000))]
+    #[arg(help_heading = "Build")]
+    pub disk_size: u32,
+    /// Directory to write to [default: target/image in the repository]
+    #[arg(long, value_name = "DIR", help_heading = "Build")]
+    pub output: Option<PathBuf>,
+}
+
+/// What a user adds to the image.
+#[derive(Args, Clone)]
+pub struct Additions {
+    /// Debian package to install. Can be repeated
+    #[arg(long = "package", value_name = "NAME", value_parser = package_name)]
+    packages: Vec<String>,
+    /// Directory whose content is copied over the root of the image. Can be repeated
+    #[arg(long, value_name = "DIR")]
+    files: Vec<PathBuf>,
+    /// Certificate authority in PEM format that nodes trust, for example that of a registry. Can be repeated
+    #[arg(long, value_name = "FILE")]
+    ca: Vec<PathBuf>,
+    /// Huawei's guest tools: the archive vmtools-VERSION.tar.bz2 of the site [default: qemu-guest-agent]
+    #[arg(long, value_name = "FILE")]
+    guest_tools: Option<PathBuf>,
+}
+
+fn package_name(text: &str) -> Result<String, String> {
+    let is_name = text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "+-.=:~".contains(letter));
+    if is_name {
+        Ok(text.to_owned())
+    } else {
+        Err("must be the name of one Debian package, such as tcpdump".to_owned())
+    }
+}
+
+/// Builds the node image, and prints its files.
+pub fn run(options: &Options, progress: &Progress) -> Result<()> {
+    let files = build(&paths::workspace().join("infra-dcs/image"), "basalt-node", options, progress)?;
+    for file in files {
+        println!("{:>6} MiB  {}", fs::metadata(&file)?.len().div_ceil(1 << 20), file.display());
+    }
+    progress.line("Next, copy the files .ovf, .mf and .vhd to a share, and see `basalt-dcs-adapter import --help`.");
+    Ok(())
+}
+
+/// Builds the image of a mkosi definition. Returns its files, whose names begin with `name` and the Kubernetes version.
+pub fn build(definition: &Path, name: &str, options: &Options, progress: &Progress) -> Result<Vec<PathBuf>> {
+    let version = programs::version(&options.kubernetes_version)?;
+    let source = Programs::select(&version, options.programs.as_deref())?;
+    options.additions.check()?;
+    ensure!(
+        cfg!(all(target_os = "linux", target_arch = "x86_64")),
+        "the image is for x86-64, and its build runs the image's programs; build it on x86-64 Linux"
+    );
+    ensure!(packages::is_root(), "mkosi needs root; run `sudo -E env PATH=$PATH cargo xtask image …`");
+    packages::require(TOOLS, progress)?;
+
+    let (work, _lock) = work_directory()?;
+    let tree = work.join("tree");
+    options.additions.copy_to(&tree)?;
+    let kubeadm = source.install(&version, &tree, progress)?;
+    preload::install(&kubeadm, &version, &options.preload, &tree, progress)?;
+
+    let mut packages = options.additions.packages.clone();
+    packages.extend(options.additions.guest_tools.is_none().then(|| "qemu-guest-agent".to_owned()));
+    let trees = [&[tree][..], &options.additions.files].concat();
+    let built = Mkosi::install(&options.mirror, progress)?.build(definition, &trees, &packages, &work, progress)?;
+
+    let directory = options.output.clone().unwrap_or_else(|| paths::workspace().join("target/image"));
+    // Sites refuse a plus sign in the name of a file.
+    let name = format!("{name}-{}", version.replace('+', "_"));
+    let files = output::write(&built, options.disk_size, &work.join("tree"), &directory, &name, progress)?;
+    fs::remove_dir_all(&work)?;
+    Ok(files)
+}
+
+/// Returns an empty directory in the cache, and the lock that keeps other builds out of the cache.
+fn work_directory() -> Result<(PathBuf, fs::File)> {
+    let cache = mkosi::cache();
+    fs::create_dir_all(&cache).with_context(|| format!("cannot create {}", cache.display()))?;
+    let lock = fs::File::create(cache.join("lock"))?;
+    lock.try_lock().with_context(|| format!("another image build uses {}; wait until it ends", cache.display()))?;
+    let work = cache.join("work");
+    if work.exists() {
+        fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
+    }
+    Ok((work, lock))
+}
+
+/// Writes a file of the image.
+fn write(tree: &Path, path: &str, content: impl AsRef<[u8]>) -> Result<()> {
+    let file = tree.join(path);
+    fs::create_dir_all(file.parent().unwrap_or(tree))?;
+    fs::write(&file, content).with_context(|| format!("cannot write {}", file.display()))
+}
+
+impl Additions {
+    /// Fails if a file is not what its option needs.
+    fn check(&self) -> Result<()> {
+        for directory in &self.files {
+            let shown = directory.display();
+            ensure!(directory.is_dir(), "--files: {shown} is not a directory; name one with paths such as etc/motd");
+        }
+        self.authorities()?;
+        if let Some(archive) = &self.guest_tools {
+            let shown = archive.display();
+            let cure = "use the archive vmtools-VERSION.tar.bz2 from the tools CD of the site";
+            let paths = command::output(Command::new("tar").args(["--list", "--force-local", "--file"]).arg(archive))
+                .with_context(|| format!("--guest-tools: cannot read {shown} as a tar archive; {cure}"))?;
+            let is_installer = |path: &str| {
+                let path = Path::new(path.trim_start_matches("./"));
+                path.ends_with("install") && path.components().count() <= 2
+            };
+            ensure!(paths.lines().any(is_installer), "--guest-tools: {shown} has no script `install`; {cure}");
+        }
+        Ok(())
+    }
+
+    /// Returns each certificate of the `--ca` files in PEM format. Debian's trust store needs a file for each.
+    fn authorities(&self) -> Result<Vec<String>> {
+        const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+        const END: &str = "-----END CERTIFICATE-----";
+        let mut all = Vec::new();
+        for file in &self.ca {
+            let shown = file.display();
+            let bytes = fs::read(file).with_context(|| format!("--ca: cannot read {shown}"))?;
+            let text = String::from_utf8_lossy(&bytes).replace('\r', "");
+            // Only certificates are copied, and never a key in the same file.
+            let bodies = text.split(BEGIN).skip(1).filter_map(|rest| Some(rest.split_once(END)?.0));
+            let found: Vec<_> = bodies.map(|body| format!("{BEGIN}{body}{END}\n")).collect();
+            ensure!(
+                !found.is_empty(),
+                "--ca: {shown} has no certificate in PEM format; convert one in DER format with `openssl x509 -inform der`"
+            );
+            all.extend(found);
+        }
+        Ok(all)
+    }
+
+    fn copy_to(&self, tree: &Path) -> Result<()> {
+        for (index, certificate) in self.authorities()?.iter().enumerate() {
+            write(tree, &format!("usr/local/share/ca-certificates/image-{index}.crt"), certificate)?;
+        }
+        if let Some(archive) = &self.guest_tools {
+            let directory = tree.join("var/tmp/guest-tools");
+            fs::create_dir_all(&directory)?;
+            let mut tar = Command::new("tar");
+            tar.args(["--extract", "--no-same-owner", "--force-local", "--file"]).arg(archive);
+            command::output(tar.arg("--directory").arg(directory))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn none() -> Additions {
+        Additions { packages: Vec::new(), files: Vec::new(), ca: Vec::new(), guest_tools: None }
+    }
+
+    #[test]
+    fn copies_each_certificate_of_a_windows_bundle_but_no_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let block = |kind, body| format!("-----BEGIN {kind}-----\r\n{body}\r\n-----END {kind}-----\r\n");
+        let blocks = [block("CERTIFICATE", "one"), block("PRIVATE KEY", "key"), block("CERTIFICATE", "two")];
+        write(dir.path(), "bundle.pem", format!("\u{feff}subject=root\r\n{}", blocks.concat())).unwrap();
+        Additions { ca: vec![dir.path().join("bundle.pem")], ..none() }.copy_to(dir.path()).unwrap();
+        let copied = |name| fs::read_to_string(dir.path().join("usr/local/share/ca-certificates").join(name)).unwrap();
+        assert_eq!(copied("image-0.crt"), block("CERTIFICATE", "one").replace('\r', ""));
+        assert_eq!(copied("image-1.crt"), block("CERTIFICATE", "two").replace('\r', ""));
+    }
+
+    #[test]
+    fn wrong_additions_name_their_option_and_the_cure() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, archive) = (dir.path().join("file"), dir.path().join("tools.tar"));
+        fs::write(&file, [0x30, 0x82, 0xff]).unwrap();
+        command::output(Command::new("tar").current_dir(&dir).args(["-cf", "tools.tar", "file"])).unwrap();
+        for (additions, expected) in [
+            (Additions { ca: vec![file.clone()], ..none() }, "convert one in DER format"),
+            (Additions { ca: vec![dir.path().join("absent")], ..none() }, "--ca: cannot read"),
+            (Additions { files: vec![file.clone()], ..none() }, "is not a directory"),
+            (Additions { guest_tools: Some(dir.path().join("absent")), ..none() }, "as a tar archive; use the archive"),
+            (Additions { guest_tools: Some(archive), ..none() }, "has no script `install`"),
+        ] {
+            let error = format!("{:#}", additions.check().unwrap_err());
+            assert!(error.contains(expected), "{error}");
+        }
+        assert!(package_name("g++").is_ok() && package_name("a b").is_err() && package_name("-y").is_err());
+    }
+}
