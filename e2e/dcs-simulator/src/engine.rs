@@ -12,8 +12,8 @@ use std::{
 
 use anyhow::Context;
 use guest_platform::{
-    GuestDisk, GuestError, GuestEvent, GuestNic, GuestPlatform, GuestSpec, PowerOff, StopReason, clock::Clock,
-    contents::Contents, faults::FaultInjection,
+    BootDisk, GuestDisk, GuestError, GuestEvent, GuestNic, GuestPlatform, GuestSpec, PowerOff, StopReason,
+    clock::Clock, contents::Contents, faults::FaultInjection,
 };
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     audit::Audit,
     faults::Faults,
-    site::{Effect, Site, VmId, VmStatus, power::PowerOffResult},
+    site::{Bus, Effect, Firmware, Site, VmId, VmStatus, power::PowerOffResult},
 };
 
 const POWER_ON_TIMEOUT: Duration = Duration::from_secs(120);
@@ -272,6 +272,12 @@ impl Engine {
             path: self.disk_path(volume.id),
             size_bytes: volume.bytes(),
             volume_id: volume.id.to_string(),
+            bus: match at.bus {
+                Bus::Virtio => guest_platform::Bus::Virtio,
+                Bus::Scsi => guest_platform::Bus::Scsi,
+                Bus::Ide => guest_platform::Bus::Ide,
+            },
+            serial: volume.uuid.clone(),
             system: at.sequence == 1,
         });
         let nics = (0_u32..).zip(&vm.nics).map(|(index, nic)| GuestNic {
@@ -279,10 +285,12 @@ impl Engine {
             mac: nic.mac.clone(),
             port_group: site.port_groups.get(&nic.port_group).map(|group| group.name.clone()).unwrap_or_default(),
         });
+        let uefi = vm.hardware.firmware == Firmware::Uefi;
         Some(GuestSpec {
             id: VmId(id).to_string(),
             name: vm.name.clone(),
             image: vm.image.clone(),
+            boot_disk: vm.hardware.disk_image.clone().map(|path| BootDisk { path, uefi }),
             cpus: vm.cpus,
             memory_mb: vm.memory_mb,
             disks: disks.collect(),
@@ -368,5 +376,33 @@ fn remove(path: &Path) -> io::Result<()> {
 fn report(result: io::Result<()>, id: u64) {
     if let Err(error) = result {
         tracing::error!(%error, id, "Cannot change a backing file.");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{guest::none::NoGuests, site::inventory::SiteFile};
+
+    #[test]
+    fn describes_clone_with_disk_image_firmware_and_bus_of_its_template() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("node.qcow2");
+        fs::write(&path, "").unwrap();
+        let mut file = SiteFile::built_in().unwrap();
+        let template = &mut file.templates[0];
+        (template.disk_image, template.firmware, template.bus) = (Some(path.clone()), Firmware::Uefi, Some(Bus::Scsi));
+        let mut site = Site::build(file, 0).unwrap();
+        let source = *site.vms.keys().next().unwrap();
+        site.clone_vm(0, "basalt", source, serde_json::from_value(json!({"name": "a"})).unwrap()).unwrap();
+        let clone = *site.vms.keys().last().unwrap();
+        let uuid = site.disks_of(clone)[0].0.uuid.clone();
+
+        let engine = Engine::new(site, directory.path(), Arc::new(NoGuests), false, Arc::default()).unwrap();
+        let spec = engine.spec(clone).unwrap();
+        assert_eq!(spec.boot_disk, Some(BootDisk { path, uefi: true }));
+        assert_eq!((spec.disks[0].bus, &spec.disks[0].serial), (guest_platform::Bus::Scsi, &uuid));
     }
 }

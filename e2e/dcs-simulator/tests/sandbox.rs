@@ -74,6 +74,7 @@ impl Site {
                 size_bytes: megabytes << 20,
                 volume_id: sequence.to_string(),
                 system: sequence == 1,
+                ..GuestDisk::default()
             }
         };
         let cdrom = self.data.join("medium.iso");
@@ -82,6 +83,7 @@ impl Site {
             id: "i-00000001".into(),
             name: "vm-1".into(),
             image: "template".into(),
+            boot_disk: None,
             cpus: 1,
             memory_mb: 1024,
             disks: vec![disk(1, 1024), disk(5, 512), disk(9, 64)],

@@ -28,6 +28,9 @@ pub struct GuestSpec {
     pub name: String,
     /// Name of the VM template.
     pub image: String,
+    /// Disk image of the VM template, if it has one.
+    #[serde(default)]
+    pub boot_disk: Option<BootDisk>,
     /// Virtual CPUs.
     pub cpus: u32,
     /// Memory in MiB.
@@ -40,8 +43,29 @@ pub struct GuestSpec {
     pub cdrom: Option<PathBuf>,
 }
 
-/// One disk of a machine.
+/// Initial content of a system disk.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct BootDisk {
+    /// File in the format qcow2 or VHD. All clones of the VM template share it, so it must not be changed.
+    pub path: PathBuf,
+    /// Whether the firmware is UEFI instead of BIOS.
+    pub uefi: bool,
+}
+
+/// Bus of a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Bus {
+    /// virtio-blk.
+    #[default]
+    Virtio,
+    /// SCSI.
+    Scsi,
+    /// IDE.
+    Ide,
+}
+
+/// One disk of a machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct GuestDisk {
     /// Sequence number at the site, which determines the order of the guest's disks. The system disk has 1.
     pub sequence: u32,
@@ -49,8 +73,14 @@ pub struct GuestDisk {
     pub path: PathBuf,
     /// Size in bytes.
     pub size_bytes: u64,
-    /// Volume ID at the site. If the platform supports it, it is the serial number of the disk.
+    /// Volume ID at the site.
     pub volume_id: String,
+    /// Bus to which the disk is attached.
+    #[serde(default)]
+    pub bus: Bus,
+    /// Serial number: the UUID of the volume, as the API of the site reports it.
+    #[serde(default)]
+    pub serial: String,
     /// Whether the VM boots from this disk.
     pub system: bool,
 }

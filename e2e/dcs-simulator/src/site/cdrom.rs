@@ -125,6 +125,9 @@ impl Site {
         if vm.is_template {
             return codes::TEMPLATE_CLONING_ATTACH.refuse();
         }
+        if !vm.hardware.cdrom {
+            return codes::NO_CD_DRIVE.refuse();
+        }
         if vm.medium.is_some() {
             return codes::CD_MOUNTED.refuse();
         }
@@ -157,6 +160,9 @@ impl Site {
     /// Detaches the medium of a running VM.
     pub fn detach_cd(&mut self, now: u64, user: &str, id: u64) -> Result<Accepted> {
         let vm = self.idle(id, "DetachCdrom")?;
+        if !vm.hardware.cdrom {
+            return codes::NO_CD_DRIVE.refuse();
+        }
         if vm.medium.is_none() {
             return codes::CD_NOT_MOUNTED.refuse();
         }

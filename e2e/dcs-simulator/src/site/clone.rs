@@ -117,6 +117,9 @@ impl Site {
         let customization = request.vm_customization.clone().unwrap_or_default();
         customization::check(&customization, nics.len(), self.policy.release)?;
         let medium = self.clone_medium(&request, now)?;
+        if medium.is_some() && !original.hardware.cdrom {
+            return codes::NO_CD_DRIVE.refuse();
+        }
 
         let templates = (original.is_template, request.is_template == Some(true));
         let nics = nics.into_iter().map(|nic| self.new_nic(nic)).collect();
@@ -128,6 +131,7 @@ impl Site {
             custom_properties: request.custom_properties.unwrap_or_default(),
             is_template: templates.1,
             image: original.image,
+            hardware: original.hardware,
             folder: if self.policy.clone_takes_folder { folder } else { original.folder },
             cluster,
             host,

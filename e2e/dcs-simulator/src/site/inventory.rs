@@ -1,13 +1,13 @@
 //! The site file, which describes the initial inventory of a site.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Attachment, Bus, ComputeCluster, Datastore, DatastoreCluster, Host, Nic, PortGroup, Share, Site, Switch, Vm,
-    VmStatus, Volume, VolumeStatus, is_virtualised,
+    Attachment, Bus, ComputeCluster, Datastore, DatastoreCluster, Firmware, Hardware, Host, Nic, PortGroup, Share,
+    Site, Switch, Vm, VmStatus, Volume, VolumeStatus, is_virtualised,
     policy::{Latency, Policy},
     sessions::{User, UserFile},
 };
@@ -170,6 +170,18 @@ pub struct TemplateFile {
     /// Memory in MiB.
     #[serde(default = "template_memory")]
     pub memory_mb: u64,
+    /// File in the format qcow2 or VHD with the content of the system disk. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_image: Option<PathBuf>,
+    /// `BIOS` or `UEFI`. Default: `BIOS`.
+    #[serde(default)]
+    pub firmware: Firmware,
+    /// Bus of the system disk: `VIRTIO`, `SCSI` or `IDE`. Default: that of the release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bus: Option<Bus>,
+    /// Whether it has a CD-ROM drive. Default: true.
+    #[serde(default = "yes")]
+    pub cdrom: bool,
 }
 
 fn template_cpus() -> u32 {
@@ -295,10 +307,17 @@ impl Site {
     }
 
     pub fn add_template(&mut self, file: TemplateFile, now: u64) -> Result<u64> {
-        let TemplateFile { name, cpus, memory_mb, disks_gb, .. } = file;
+        let TemplateFile { name, cpus, memory_mb, disks_gb, disk_image, firmware, cdrom, .. } = file;
         let missing = |field: &str, object: &str| format!("templates[{name}].{field}: {object:?} does not exist");
         let has_disks = !disks_gb.is_empty() && !disks_gb.contains(&0);
         ensure!(has_disks, "templates[{name}].disksGb: must contain the system disk, and no disk of 0 GB");
+        if let Some(path) = disk_image.as_ref().filter(|path| !path.is_file()) {
+            bail!("templates[{name}].diskImage: {} is not a file", path.display());
+        }
+        let disk_image = disk_image.map(std::path::absolute).transpose()?;
+        let default_bus = Bus::default_of(self.policy.release);
+        let system_bus = file.bus.unwrap_or(default_bus);
+        ensure!(system_bus.exists_in(self.policy.release), "templates[{name}].bus: release 6 has no {system_bus}");
         let cluster = match &file.cluster {
             None => self.clusters.keys().next().copied(),
             Some(cluster) => find(&self.clusters, cluster, |cluster| &cluster.name),
@@ -322,6 +341,7 @@ impl Site {
             name: name.clone(),
             is_template: true,
             image: name.clone(),
+            hardware: Hardware { disk_image, firmware, cdrom },
             cluster,
             status: VmStatus::Stopped,
             cpus,
@@ -331,7 +351,7 @@ impl Site {
             ..Vm::default()
         });
         for (sequence, size_gb) in (1..).zip(disks_gb) {
-            let bus = Bus::default_of(self.policy.release);
+            let bus = if sequence == 1 { system_bus } else { default_bus };
             self.add_volume(Volume {
                 name: format!("{name}-{sequence:04}"),
                 size_gb,
@@ -368,5 +388,13 @@ mod tests {
         file.templates[0].datastore = "nowhere".to_owned();
         let error = Site::build(file, 0).unwrap_err().to_string();
         assert!(error.contains("templates[basalt-node].datastore") && error.contains("nowhere"), "{error}");
+    }
+
+    #[test]
+    fn refuses_missing_disk_image() {
+        let mut file = SiteFile::built_in().unwrap();
+        file.templates[0].disk_image = Some("missing.qcow2".into());
+        let error = Site::build(file, 0).unwrap_err().to_string();
+        assert_eq!(error, "templates[basalt-node].diskImage: missing.qcow2 is not a file");
     }
 }

@@ -36,6 +36,7 @@ mod urn;
 
 pub(crate) use codes::{Code, VrmError};
 pub(crate) use model::*;
+pub use model::{Bus, Firmware};
 use table::Table;
 pub(crate) use urn::{Entity, VmId};
 

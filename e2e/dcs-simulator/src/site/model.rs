@@ -184,6 +184,8 @@ pub struct Vm {
     pub is_template: bool,
     /// Name of the VM template, which selects the guest image.
     pub image: String,
+    #[serde(default)]
+    pub hardware: Hardware,
     /// `None` if it is in no folder.
     pub folder: Option<u64>,
     pub cluster: u64,
@@ -214,6 +216,34 @@ pub struct Vm {
     pub boot_failure: Option<String>,
 }
 
+/// Properties of a VM template that its clones inherit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Hardware {
+    /// File with the initial content of the system disk.
+    pub disk_image: Option<PathBuf>,
+    pub firmware: Firmware,
+    /// Whether there is a CD-ROM drive.
+    pub cdrom: bool,
+}
+
+impl Default for Hardware {
+    fn default() -> Self {
+        Self { disk_image: None, firmware: Firmware::Bios, cdrom: true }
+    }
+}
+
+/// Firmware of a VM (`bootFirmware`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Firmware {
+    /// Legacy BIOS.
+    #[default]
+    Bios,
+    /// UEFI without Secure Boot.
+    Uefi,
+}
+
 impl Vm {
     /// Whether it uses no resources of a host.
     pub fn is_off(&self) -> bool {
@@ -238,21 +268,28 @@ pub struct Nic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Bus {
+    /// virtio-blk, since release 8.
     Virtio,
+    /// IDE.
     Ide,
+    /// SCSI.
     Scsi,
 }
 
 impl Bus {
-    pub fn default_of(release: Release) -> Self {
+    pub(crate) fn default_of(release: Release) -> Self {
         if release == Release::R6 { Self::Ide } else { Self::Virtio }
     }
 
+    pub(crate) fn exists_in(self, release: Release) -> bool {
+        self != Self::Virtio || release != Release::R6
+    }
+
     /// Parses `pciType`. Returns the default of the release if it is missing.
-    pub fn parse(text: Option<&str>, release: Release) -> Result<Self> {
+    pub(crate) fn parse(text: Option<&str>, release: Release) -> Result<Self> {
         let Some(text) = text else { return Ok(Self::default_of(release)) };
         match text.to_ascii_uppercase().as_str() {
-            "VIRTIO" if release != Release::R6 => Ok(Self::Virtio),
+            "VIRTIO" if Self::Virtio.exists_in(release) => Ok(Self::Virtio),
             "IDE" => Ok(Self::Ide),
             "SCSI" => Ok(Self::Scsi),
             _ => Err(codes::BUS_TYPE.because(format!("pciType {text:?}"))),
@@ -260,12 +297,12 @@ impl Bus {
     }
 
     /// Whether a disk can have this sequence number. Since release 8, the CD-ROM drive has number 3 on the IDE bus.
-    pub fn has_slot(self, sequence: u32, release: Release) -> bool {
+    pub(crate) fn has_slot(self, sequence: u32, release: Release) -> bool {
         let is_drive = self == Self::Ide && sequence == 3 && release == Release::Fc881;
         (1..=self.max_sequence(release)).contains(&sequence) && !is_drive
     }
 
-    pub fn max_sequence(self, release: Release) -> u32 {
+    pub(crate) fn max_sequence(self, release: Release) -> u32 {
         match (self, release) {
             (Self::Virtio, Release::Fc881) => 25,
             (Self::Ide, Release::Fc881) => 3,

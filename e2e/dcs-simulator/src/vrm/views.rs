@@ -226,13 +226,15 @@ pub fn vm(site: &Site, of: &Vm, attaching: bool) -> Value {
         "nics": of.nics.iter().map(|known| nic(site, of, known)).collect::<Vec<_>>(),
         "usb": null, "gpu": [],
         "properties": {
-            "bootOption": "disk", "bootFirmware": "BIOS", "isEnableHa": true, "vmFaultProcess": "notprocess",
+            "bootOption": "disk", "bootFirmware": of.hardware.firmware, "isEnableHa": true,
+            "vmFaultProcess": "notprocess",
             "recoverByHost": true, "clockMode": "freeClock", "isEnableMemVol": false, "isAutoUpgrade": true,
             "attachType": false, "secureVmType": null,
         },
     });
     view["params"] = json!({
-        "externalUuid": of.external_uuid, "vmSubStatus": "0", "cdromSequenceNum": "1003",
+        "externalUuid": of.external_uuid, "vmSubStatus": "0",
+        "cdromSequenceNum": if of.hardware.cdrom { "1003" } else { "0" },
         "parentObjUrn": site.urn(of.folder.map_or(Entity::Site, Entity::Folder)), "gpu": "[]",
     });
     view

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     fn disk(sequence: u32, system: bool) -> GuestDisk {
-        GuestDisk { sequence, path: format!("/v/{sequence}").into(), size_bytes: 1, volume_id: String::new(), system }
+        GuestDisk { sequence, path: format!("/v/{sequence}").into(), system, ..GuestDisk::default() }
     }
 
     #[test]
