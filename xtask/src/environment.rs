@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use xtask::{
     command,
     fleet::{Managers, name},
@@ -17,7 +17,7 @@ use xtask::{
     toolchain,
 };
 
-use crate::{Bench, Dcs, Demo, Fleet, Guests, Replicas};
+use crate::{Bench, BootFormat, Dcs, Demo, Fleet, Guests, Replicas, image, qemu};
 
 /// Binaries of this project that an environment runs.
 const BINARIES: &[&str] = &[
@@ -70,6 +70,13 @@ impl Prepared {
         Ok(())
     }
 
+    /// Returns a command that serves the container images of the guests, and prints its URL.
+    pub fn registry(&self) -> Command {
+        let mut serve = Command::new(self.binaries.join("basalt-dcs-simulator"));
+        serve.args(["image", "serve", "--cache"]).arg(&self.images);
+        serve
+    }
+
     /// Returns the path of a third-party binary.
     pub fn tool(&self, name: &str) -> PathBuf {
         self.toolchain.join(name)
@@ -106,7 +113,7 @@ impl Build {
 fn require_root() -> Result<()> {
     if !packages::is_root() {
         bail!(
-            "sandbox guests need root: run the command again as root (`sudo -E env PATH=$PATH cargo xtask …`); \
+            "sandbox and QEMU guests need root: run the command again as root (`sudo -E env PATH=$PATH cargo xtask …`); \
              they make network namespaces, cgroups and mounts of their own and nothing else"
         );
     }
@@ -147,9 +154,14 @@ fn prepare_with(peers: impl FnOnce() -> Result<PathBuf> + Send, build: Build, pr
 pub fn demo(options: &Demo, progress: &Progress) -> Result<ExitCode> {
     let assets = options.peers.assets.as_deref();
     let is_root = packages::is_root();
-    if options.guests == Some(Guests::Sandbox) {
+    if matches!(options.guests, Some(Guests::Sandbox | Guests::Qemu)) {
         require_root()?;
     }
+    let is_qemu = options.guests == Some(Guests::Qemu);
+    ensure!(
+        !is_qemu || matches!(options.boot, BootFormat::Ignition),
+        "--boot: the node image reads Ignition only; omit the option, or use other --guests"
+    );
     // All packages are installed now if a build tool is missing. Otherwise they are installed only when the kernel is
     // known to support sandbox guests.
     if is_root && BUILD_TOOLS.iter().any(|tool| packages::find(tool).is_none()) {
@@ -160,9 +172,14 @@ pub fn demo(options: &Demo, progress: &Progress) -> Result<ExitCode> {
     if let Some(why) = why {
         progress.line(format!("{why}: the machines are models in memory (--guests)."));
     }
+    if is_qemu {
+        packages::ensure(progress)?;
+        prepared.build_images(None)?;
+        qemu::prepare(&prepared, image::NODE_IMAGE, progress)?;
+    }
     let mut e2e = prepared.e2e();
     e2e.args(["demo", "--guests", &name(guests), "--boot", &name(options.boot)]);
-    add_replicas(&mut e2e, &options.replicas);
+    add_replicas(&mut e2e, &options.replicas, is_qemu.then_some(1));
     if let Some(version) = &options.kubernetes_version {
         e2e.args(["--kubernetes-version", version]);
     }
@@ -180,7 +197,7 @@ fn choose(
     sandbox: impl FnOnce() -> Result<()>,
 ) -> Result<(Guests, Option<String>)> {
     match wanted {
-        Some(Guests::Memory) => Ok((Guests::Memory, None)),
+        Some(guests @ (Guests::Memory | Guests::Qemu)) => Ok((guests, None)),
         Some(Guests::Sandbox) => sandbox().map(|()| (Guests::Sandbox, None)),
         None if !is_root => Ok((Guests::Memory, Some("Sandbox guests need root".to_owned()))),
         None => match sandbox() {
@@ -199,7 +216,7 @@ pub fn bench(options: &Bench, progress: &Progress) -> Result<ExitCode> {
     let prepared = prepare(options.peers.assets.as_deref(), Build::Release, progress)?;
     let mut e2e = prepared.e2e();
     e2e.arg("bench");
-    add_replicas(&mut e2e, &options.replicas);
+    add_replicas(&mut e2e, &options.replicas, None);
     Err(e2e.exec()).context("cannot start the measurement")
 }
 
@@ -228,8 +245,11 @@ pub fn bench_dcs(dcs: &Dcs, progress: &Progress) -> Result<ExitCode> {
     Err(e2e.exec()).context("cannot start the measurement")
 }
 
-fn add_replicas(e2e: &mut Command, replicas: &Replicas) {
-    e2e.args(["--control-plane", &replicas.control_plane.to_string(), "--workers", &replicas.workers.to_string()]);
+/// Passes the numbers of machines. Without `default`, those that the user has not set are the program's.
+fn add_replicas(e2e: &mut Command, replicas: &Replicas, default: Option<u32>) {
+    for (flag, count) in [("--control-plane", replicas.control_plane), ("--workers", replicas.workers)] {
+        e2e.args(count.or(default).map(|count| format!("{flag}={count}")));
+    }
 }
 
 fn build_products(build: Build, progress: &Progress) -> Result<()> {

@@ -5,6 +5,7 @@ mod doctor;
 mod environment;
 mod generate;
 mod image;
+mod qemu;
 mod release;
 mod terms;
 mod test;
@@ -77,17 +78,20 @@ pub enum Guests {
     Sandbox,
     /// Models in the simulator's memory. They need no privileges and start within seconds
     Memory,
+    /// Virtual machines that boot the node image, for a cluster from the default template. They require root, and take
+    /// a quarter of an hour without KVM
+    Qemu,
 }
 
 /// Number of machines of a cluster.
 #[derive(Args)]
 struct Replicas {
-    /// Number of control plane machines. Must be odd
-    #[arg(long, default_value_t = 3, value_parser = odd)]
-    control_plane: u32,
-    /// Number of worker machines
-    #[arg(long, default_value_t = 2)]
-    workers: u32,
+    /// Number of control plane machines. Must be odd [default: 3, and 1 with QEMU]
+    #[arg(long, value_parser = odd)]
+    control_plane: Option<u32>,
+    /// Number of worker machines [default: 2, and 1 with QEMU]
+    #[arg(long)]
+    workers: Option<u32>,
 }
 
 #[derive(Args)]

@@ -29,6 +29,11 @@ pub fn cache() -> PathBuf {
     base.join("basalt")
 }
 
+/// Directory with the disk images that QEMU guests boot. It is a share of the simulated site.
+pub fn image_share() -> PathBuf {
+    cache().join("image-share")
+}
+
 /// Directory with the logs and state of a run: `target/e2e/<name>`.
 pub fn run_dir(name: &str) -> PathBuf {
     target().join("e2e").join(name)

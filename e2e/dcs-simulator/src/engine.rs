@@ -203,6 +203,14 @@ impl Engine {
                     self.with(|site, now| site.powered_off(now, task, vm, result));
                 });
             }
+            Effect::ChangeCd { vm } => {
+                tokio::spawn(async move {
+                    let Some(GuestSpec { id, cdrom, .. }) = self.spec(vm) else { return };
+                    if let Err(error) = self.guests.change_cdrom(&id, cdrom).await {
+                        tracing::warn!(vm = id, %error, "Cannot change the medium of a guest.");
+                    }
+                });
+            }
             Effect::Destroy { vm } => {
                 tokio::spawn(async move {
                     let id = VmId(vm).to_string();

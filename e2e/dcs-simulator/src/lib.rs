@@ -36,7 +36,9 @@ mod vrm;
 use engine::Engine;
 use fabric::load_balancer::Backends;
 use guest::{
+    by_template::ByTemplate,
     none::NoGuests,
+    qemu::QemuGuests,
     sandbox::{SandboxConfig, SandboxGuests},
 };
 use site::{Site, inventory::SiteFile};
@@ -52,8 +54,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 pub enum Guests {
     /// VMs without an operating system.
     None,
-    /// Linux sandboxes.
+    /// Linux sandboxes, and QEMU for VM templates with a disk image.
     Sandbox(SandboxConfig),
+    /// QEMU only, with the bridge for the NICs.
+    Qemu(String),
     /// Models in this process. They use the clock of the simulator.
     Memory(memory_guests::Settings, Around),
 }
@@ -134,7 +138,11 @@ impl Simulator {
         let (sender, events) = mpsc::channel(EVENTS);
         let (guests, has_guests): (Arc<dyn GuestPlatform>, bool) = match config.guests {
             Guests::None => (Arc::new(NoGuests), false),
-            Guests::Sandbox(config) => (Arc::new(SandboxGuests::start(config, sender).await?), true),
+            Guests::Sandbox(config) => {
+                let qemu = QemuGuests::new(&config.data_dir, &config.bridge, sender.clone())?;
+                (Arc::new(ByTemplate { qemu, sandboxes: SandboxGuests::start(config, sender).await? }), true)
+            }
+            Guests::Qemu(bridge) => (Arc::new(QemuGuests::new(&config.data_dir, &bridge, sender)?), true),
             Guests::Memory(settings, around) => {
                 let around = Around { clock: Arc::clone(&clock), ..around };
                 (Arc::new(MemoryGuests::new(settings, around, sender)), true)

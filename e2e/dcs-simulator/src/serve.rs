@@ -22,8 +22,10 @@ use crate::{
 enum GuestKind {
     /// VMs without an operating system, for tests of the API
     None,
-    /// Linux sandboxes that boot the guest image. Requires root
+    /// Linux sandboxes that boot the guest image, and QEMU for VM templates with a disk image. Requires root
     Sandbox,
+    /// QEMU only, which does not depend on the control groups of the host. Requires root
+    Qemu,
     /// Models in this process, on loopback addresses
     Memory,
 }
@@ -54,7 +56,7 @@ pub struct ServeArgs {
     /// Guests of the VMs. Memory guests and their load balancers need addresses in 127.0.0.0/8
     #[arg(long, env = "BASALT_SIMULATOR_GUESTS", value_enum, default_value = "none")]
     guests: GuestKind,
-    /// Bridge for the NICs of sandboxes, the image registry and load balancers
+    /// Bridge for the NICs of guests, the image registry and load balancers
     #[arg(long, env = "BASALT_SIMULATOR_BRIDGE", default_value = "br0")]
     bridge: String,
     /// Kubernetes version of memory guests, unless the name of their VM template contains one, such as `node-v1.35.4`
@@ -131,9 +133,9 @@ async fn serve(args: ServeArgs) -> Result<()> {
     let signals = Signals::default();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let sandbox = args.guests == GuestKind::Sandbox;
+    let has_registry = matches!(args.guests, GuestKind::Sandbox | GuestKind::Qemu);
     let registry = match &args.image_dir {
-        Some(dir) if sandbox => Some((args.registry_listen, ImageDir::open(dir)?.registry())),
+        Some(dir) if has_registry => Some((args.registry_listen, ImageDir::open(dir)?.registry())),
         _ => None,
     };
     let fabric = if registry.is_some() || !args.load_balancers.is_empty() {
@@ -210,6 +212,7 @@ fn config(args: ServeArgs, signals: Signals) -> Result<Config> {
             let (data_dir, image) = (args.data_dir.clone(), ImageDir::open(&image_dir)?);
             Guests::Sandbox(SandboxConfig { data_dir, image, bridge: args.bridge, launcher })
         }
+        (GuestKind::Qemu, _) => Guests::Qemu(args.bridge),
         _ => Guests::None,
     };
     Ok(Config {

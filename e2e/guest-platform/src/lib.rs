@@ -181,6 +181,10 @@ pub trait GuestPlatform: Send + Sync {
     fn power_on(&self, spec: GuestSpec) -> BoxFuture<'_, Result<(), GuestError>>;
     /// Powers a VM off, and returns when it is off.
     fn power_off<'a>(&'a self, id: &'a str, how: PowerOff) -> BoxFuture<'a, Result<(), GuestError>>;
+    /// Inserts an ISO image into the drive of a running VM, or ejects it. By default, guests read it at power-on only.
+    fn change_cdrom<'a>(&'a self, _id: &'a str, _medium: Option<PathBuf>) -> BoxFuture<'a, Result<(), GuestError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     /// Powers a VM off and deletes the content of its system disk. Does nothing if the VM does not exist.
     fn destroy<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), GuestError>>;
     /// Destroys all VMs that are not in `known`. An earlier process may have left them, and their IDs are used again.

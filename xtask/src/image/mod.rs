@@ -17,6 +17,12 @@ use xtask::{command, packages, paths, progress::Progress};
 
 use self::{mkosi::Mkosi, programs::Programs};
 
+/// Directory with the mkosi definition of an image, and the beginning of the names of its files.
+pub type Definition = (&'static str, &'static str);
+
+/// The image that users get.
+pub const NODE_IMAGE: Definition = ("infra-dcs/image", "basalt-node");
+
 /// Programs that every build needs, and their Debian packages.
 const TOOLS: &[(&str, &str)] = &[
     ("mmdebstrap", "mmdebstrap"),
@@ -90,7 +96,7 @@ fn package_name(text: &str) -> Result<String, String> {
 
 /// Builds the node image, and prints its files.
 pub fn run(options: &Options, progress: &Progress) -> Result<()> {
-    let files = build(&paths::workspace().join("infra-dcs/image"), "basalt-node", options, progress)?;
+    let files = build(NODE_IMAGE, options, progress)?;
     for file in files {
         println!("{:>6} MiB  {}", fs::metadata(&file)?.len().div_ceil(1 << 20), file.display());
     }
@@ -98,8 +104,9 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// Builds the image of a mkosi definition. Returns its files, whose names begin with `name` and the Kubernetes version.
-pub fn build(definition: &Path, name: &str, options: &Options, progress: &Progress) -> Result<Vec<PathBuf>> {
+/// Builds an image, and returns its files.
+pub fn build((definition, name): Definition, options: &Options, progress: &Progress) -> Result<Vec<PathBuf>> {
+    let definition = &paths::workspace().join(definition);
     let version = programs::version(&options.kubernetes_version)?;
     let source = Programs::select(&version, options.programs.as_deref())?;
     options.additions.check()?;

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Guests,
     environment::{self, Prepared},
-    generate, terms,
+    generate, image, qemu, terms,
 };
 
 /// Environments in which scenarios with memory guests run at the same time.
@@ -139,9 +139,17 @@ fn node(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<T
     if let Err(reason) = prepared.probe() {
         return Ok(Tally::skipped("the node tier", &format!("{reason:#}")));
     }
-    let previous = options.soak.then(|| toolchain::previous_kubernetes(progress)).transpose()?;
+    // Some scenarios need builds that take many minutes.
+    let selected = command::output(prepared.e2e().args(["run", "--list", "--soak"]).args(filter(options)))?;
+    let runs = |scenario: &str| options.soak && selected.contains(scenario);
+    let previous = runs("next minor version").then(|| toolchain::previous_kubernetes(progress)).transpose()?;
     prepared.build_images(previous.as_deref())?;
-    if options.soak {
+    for (scenario, definition) in [("node image", image::NODE_IMAGE), ("plain image", qemu::PLAIN_IMAGE)] {
+        if runs(scenario) {
+            qemu::prepare(prepared, definition, progress)?;
+        }
+    }
+    if runs("released images") {
         let stage = progress.stage("release");
         command::run(Command::new(env::current_exe()?).arg("release"), &stage)?;
         stage.done("");

@@ -1,16 +1,20 @@
-//! Subcommands for sandboxes.
+//! Subcommands for guests.
 
-use std::{ffi::OsString, path::PathBuf};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Result, bail};
 use clap::Subcommand;
 
 use super::{
-    image,
+    image, qemu,
     sandbox::{clean, exec, launch, probe},
 };
+use crate::fabric::registry::Registry;
 
-/// Subcommands for sandboxes.
+/// Subcommands for guests.
 #[derive(Debug, Subcommand)]
 pub enum GuestCommand {
     /// Manage guest images for sandboxes
@@ -61,12 +65,19 @@ pub enum GuestCommand {
 pub enum ImageCommand {
     /// Build the guest image and its container images if necessary, and print their directory
     Build(image::BuildArgs),
+    /// Serve the container images on a free port of loopback, and print the URL
+    Serve {
+        /// Directory for built images, as for `image build`
+        #[arg(long, value_name = "DIR")]
+        cache: PathBuf,
+    },
 }
 
 /// Runs a subcommand.
 pub fn run(command: GuestCommand) -> Result<()> {
     match command {
         GuestCommand::Image { command: ImageCommand::Build(args) } => println!("{}", image::build(&args)?.display()),
+        GuestCommand::Image { command: ImageCommand::Serve { cache } } => block_on(serve_images(&cache))?,
         GuestCommand::Probe { kernel_only } => {
             let problems = probe::problems(kernel_only);
             if !problems.is_empty() {
@@ -76,12 +87,17 @@ pub fn run(command: GuestCommand) -> Result<()> {
         }
         GuestCommand::Clean { data_dir } => {
             let _lock = crate::lock(&data_dir)?;
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            for line in runtime.block_on(clean::clean(&data_dir))? {
+            for line in block_on(clean::clean(&data_dir))? {
                 println!("{line}");
             }
         }
-        GuestCommand::Exec { data_dir, machine, command } => exec::exec(&data_dir, &machine, command)?,
+        GuestCommand::Exec { data_dir, machine, command } => {
+            let dir = qemu::directory(&data_dir, &machine);
+            if dir.is_dir() {
+                std::process::exit(block_on(qemu::agent::exec(&dir, &command))?);
+            }
+            exec::exec(&data_dir, &machine, command)?;
+        }
         GuestCommand::GuestEnter { machine } => launch::enter(&machine)?,
         GuestCommand::GuestInit { machine } => {
             if launch::init(&machine).is_err() {
@@ -91,4 +107,15 @@ pub fn run(command: GuestCommand) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+}
+
+async fn serve_images(cache: &Path) -> Result<()> {
+    let router = Registry::open(&image::ImageDir::open(cache)?.registry())?.router();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    println!("http://{}", listener.local_addr()?);
+    Ok(axum::serve(listener, router).await?)
 }

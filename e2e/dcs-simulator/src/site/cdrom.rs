@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Result, Site, VmStatus, codes,
+    Effect, Result, Site, VmStatus, codes,
     files::File,
     policy::Release,
     tasks::{Accepted, Work},
@@ -154,6 +154,7 @@ impl Site {
         if let Some(medium) = self.vms.get_mut(&id).and_then(|vm| vm.medium.as_mut()) {
             medium.done = true;
         }
+        self.effects.push(Effect::ChangeCd { vm: id });
         self.succeed(now, task, None);
     }
 

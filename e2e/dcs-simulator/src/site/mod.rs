@@ -103,6 +103,8 @@ pub(crate) enum Effect {
     PowerOn { task: u64, vm: u64 },
     /// Powers a guest off, and calls [`Site::powered_off`]. With `safe`, the guest shuts down.
     PowerOff { task: u64, vm: u64, safe: bool },
+    /// Shows a guest the current content of its CD-ROM drive.
+    ChangeCd { vm: u64 },
     /// Deletes the guest of a deleted VM.
     Destroy { vm: u64 },
 }

@@ -132,6 +132,7 @@ impl Site {
             Work::AttachCd { vm } => self.medium_attached(now, id, vm),
             Work::DetachCd { vm } => {
                 self.update_vm(vm, |vm| vm.medium = None);
+                self.effects.push(Effect::ChangeCd { vm });
                 self.succeed(now, id, None);
             }
             Work::Migrate { vm, host } => {

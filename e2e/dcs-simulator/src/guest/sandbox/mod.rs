@@ -37,12 +37,12 @@ use super::image::ImageDir;
 mod cgroup;
 pub mod clean;
 pub(crate) mod command;
-mod console;
+pub(super) mod console;
 mod disk;
 pub mod exec;
 mod first_boot;
 pub mod launch;
-mod network;
+pub(super) mod network;
 pub mod probe;
 mod system_disk;
 mod tools;
@@ -357,7 +357,7 @@ struct Resources {
 }
 
 /// Checks that an ID can be used as the name of a directory.
-fn check_id(id: &str) -> Result<()> {
+pub(super) fn check_id(id: &str) -> Result<()> {
     let is_allowed = |character: char| character.is_ascii_alphanumeric() || character == '-';
     ensure!(!id.is_empty() && id.chars().all(is_allowed), "`{id}` has other characters than letters, digits and `-`");
     Ok(())

@@ -1,4 +1,4 @@
-//! NICs of VMs, which are veth pairs.
+//! NICs of VMs, which are veth pairs, or tap devices for QEMU.
 
 use anyhow::Result;
 use guest_platform::GuestNic;
@@ -17,6 +17,14 @@ pub async fn attach(bridge: &str, id: &str, nic: &GuestNic, pid: i32) -> Result<
     ip(&["link", "set", &port, "master", bridge, "up"]).await
 }
 
+/// Creates the tap device of a NIC, and connects it to the bridge.
+pub async fn attach_tap(bridge: &str, id: &str, index: u32) -> Result<()> {
+    let port = port_name(id, index);
+    detach(id, index).await;
+    ip(&["tuntap", "add", &port, "mode", "tap"]).await?;
+    ip(&["link", "set", &port, "master", bridge, "up"]).await
+}
+
 /// Deletes a NIC. The kernel would delete it later, with the namespace.
 pub async fn detach(id: &str, index: u32) {
     // Fails if it does not exist.
@@ -24,7 +32,7 @@ pub async fn detach(id: &str, index: u32) {
 }
 
 /// Returns the name of a NIC's port on the host, with at most 15 characters.
-fn port_name(id: &str, index: u32) -> String {
+pub fn port_name(id: &str, index: u32) -> String {
     let tail: String = id.chars().filter(char::is_ascii_alphanumeric).collect();
     let keep = tail.len().saturating_sub(10);
     format!("g{}.{index}", &tail[keep..])

@@ -1,0 +1,67 @@
+//! Prepares QEMU guests: the emulator, and disk images with the container images of the simulated site.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    process::{Command, Stdio},
+};
+
+use anyhow::{Context, Result};
+use clap::Parser;
+use sha2::{Digest, Sha256};
+use xtask::{command, packages, paths, progress::Progress, toolchain};
+
+use crate::{
+    environment::Prepared,
+    image::{self, Definition},
+};
+
+/// An ordinary image with cloud-init.
+pub const PLAIN_IMAGE: Definition = ("e2e/plain-image", "debian");
+
+/// Programs and files that guests need, and their Debian packages.
+const PACKAGES: &[(&str, &str)] =
+    &[("qemu-system-x86_64", "qemu-system-x86"), ("qemu-img", "qemu-utils"), ("/usr/share/ovmf/OVMF.fd", "ovmf")];
+
+#[derive(Parser)]
+struct Arguments {
+    #[command(flatten)]
+    options: image::Options,
+}
+
+/// Installs QEMU, and builds an image unless [`paths::image_share`] has it with its current inputs.
+pub fn prepare(prepared: &Prepared, definition: Definition, progress: &Progress) -> Result<()> {
+    packages::require(PACKAGES, progress)?;
+    let (inputs, stamp) =
+        (inputs(prepared, definition)?, paths::image_share().join(format!("{}.inputs", definition.1)));
+    if fs::read_to_string(&stamp).is_ok_and(|built| built == inputs) {
+        return Ok(());
+    }
+    progress.line(format!("Building the image {}. This takes some minutes.", definition.1));
+    let mut registry = prepared.registry().stdout(Stdio::piped()).spawn().context("cannot start the simulator")?;
+    let url = registry.stdout.take().and_then(|output| BufReader::new(output).lines().next()?.ok());
+    let built = url.context("the image registry has not started").and_then(|url| {
+        let (version, share) = (toolchain::version_of("kubernetes")?, paths::image_share().display().to_string());
+        let arguments = ["image", "--kubernetes-version", &version, "--pull-from", &url, "--output", &share];
+        image::build(definition, &Arguments::try_parse_from(arguments)?.options, progress)
+    });
+    registry.kill()?;
+    registry.wait()?;
+    built?;
+    Ok(fs::write(stamp, inputs)?)
+}
+
+/// Returns a digest of a definition, of the code that builds it, and of the names of the pinned programs.
+fn inputs(prepared: &Prepared, (directory, _): Definition) -> Result<String> {
+    let mut git = Command::new("git");
+    git.current_dir(paths::workspace()).args(["ls-files", "--cached", "--others", "--exclude-standard"]);
+    let mut digest = Sha256::new();
+    for file in command::output(git.args([directory, "infra-dcs/image/common", "xtask/src/image"]))?.lines() {
+        digest.update(file);
+        digest.update(fs::read(paths::workspace().join(file)).unwrap_or_default());
+    }
+    for program in ["kubeadm", "containerd", "etcd", "coredns"] {
+        digest.update(fs::canonicalize(prepared.tool(program))?.as_os_str().as_encoded_bytes());
+    }
+    Ok(format!("{:x}", digest.finalize()))
+}
