@@ -1,4 +1,5 @@
-//! Builds third-party binaries from Go modules: Kubernetes, etcd, core Cluster API, containerd and CoreDNS.
+//! Builds third-party binaries from Go modules: Kubernetes, etcd, core Cluster API, containerd, CoreDNS and
+//! flannel.
 //!
 //! Each directory in `e2e/toolchain/` contains only a `go.mod` and `go.sum`, which pin upstream's modules as Go `tool`
 //! dependencies. Binaries are cached by the content of these files and the build settings.
@@ -28,6 +29,8 @@ pub struct Module {
     /// Binaries of the upstream providers that this project replaces. They are built only for comparison and takeover
     /// tests.
     rivals: &'static [(&'static str, &'static str)],
+    /// Packages that are removed from the imports of the module's `main.go`.
+    omits: &'static [&'static str],
 }
 
 enum Stamp {
@@ -54,6 +57,7 @@ const KUBERNETES: Module = Module {
         ("kube-proxy", "k8s.io/kubernetes/cmd/kube-proxy"),
     ],
     rivals: &[],
+    omits: &[],
 };
 
 /// The previous minor version of Kubernetes, for upgrades of sandbox guests.
@@ -68,6 +72,7 @@ pub const MODULES: &[Module] = &[
         tags: "",
         binaries: &[("etcd", "go.etcd.io/etcd/server/v3"), ("etcdctl", "go.etcd.io/etcd/etcdctl/v3")],
         rivals: &[],
+        omits: &[],
     },
     KUBERNETES,
     Module {
@@ -83,6 +88,7 @@ pub const MODULES: &[Module] = &[
             ("capi-kubeadm-bootstrap-manager", "sigs.k8s.io/cluster-api/bootstrap/kubeadm"),
             ("capi-kubeadm-control-plane-manager", "sigs.k8s.io/cluster-api/controlplane/kubeadm"),
         ],
+        omits: &[],
     },
     Module {
         folder: "containerd",
@@ -95,6 +101,7 @@ pub const MODULES: &[Module] = &[
             ("ctr", "github.com/containerd/containerd/v2/cmd/ctr"),
         ],
         rivals: &[],
+        omits: &[],
     },
     Module {
         folder: "coredns",
@@ -103,6 +110,17 @@ pub const MODULES: &[Module] = &[
         tags: "",
         binaries: &[("coredns", "github.com/coredns/coredns")],
         rivals: &[],
+        omits: &[],
+    },
+    Module {
+        folder: "flannel",
+        versioned_by: "github.com/flannel-io/flannel",
+        stamp: Stamp::Variable("github.com/flannel-io/flannel/pkg/version.Version"),
+        tags: "",
+        binaries: &[("flanneld", "github.com/flannel-io/flannel")],
+        rivals: &[],
+        // The templates use VXLAN. These backends need cgo, and the SDK of a cloud that not every module proxy serves.
+        omits: &["pkg/backend/udp", "pkg/backend/tencentvpc"],
     },
 ];
 
@@ -114,6 +132,7 @@ const IGNITION: Module = Module {
     tags: "",
     binaries: &[],
     rivals: &[],
+    omits: &[],
 };
 
 /// Environment variable with a directory that contains `etcd`, `kube-apiserver` and `kubectl`.
@@ -168,6 +187,7 @@ impl Module {
         }
         digest.update(self.ldflags()?);
         digest.update(self.tags);
+        digest.update(self.omits.concat());
         let hex: String = digest.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         Ok(paths::cache().join("toolchain").join(format!("{}-{hex}", self.folder)))
     }
@@ -193,12 +213,23 @@ impl Module {
             .env("GOTOOLCHAIN", "local")
             .env("GOFLAGS", "-buildvcs=false")
             .args(["build", "-mod=readonly", "-trimpath", "-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
-            .arg(&part)
-            .arg(package);
+            .arg(&part);
+        build.arg(if self.omits.is_empty() { package.into() } else { self.write_main(into)? });
         command::run(&mut build, &stage).with_context(|| format!("building {binary} from {}", self.folder))?;
         fs::rename(&part, into.join(binary))?;
         stage.done(self.version()?);
         Ok(())
+    }
+
+    /// Writes the module's `main.go` without the omitted imports to a directory, and returns its path.
+    fn write_main(&self, dir: &Path) -> Result<PathBuf> {
+        let mut source = fs::read_to_string(self.source_dir()?.join("main.go"))?;
+        for package in self.omits {
+            source = source.replace(&format!("\t_ \"{}/{package}\"\n", self.versioned_by), "");
+        }
+        let path = dir.join("main.go");
+        fs::write(&path, source)?;
+        Ok(path)
     }
 }
 

@@ -44,20 +44,29 @@ pub fn create(store: &Path, root: &Path, bin: &Path, kubernetes: &[(String, &Pat
     store.add("web", None, &["/usr/local/bin/web"], programs::add(web, root, &used)?)?;
     // Serves virtual IP addresses of control planes.
     let used = ["/bin/sh", "/usr/sbin/keepalived", "/usr/bin/curl"];
-    store.add("keepalived", None, &["/usr/sbin/keepalived"], programs::add(Layer::with_accounts(), root, &used)?)?;
+    for name in ["keepalived", "basalt-keepalived"] {
+        store.add(name, None, &["/usr/sbin/keepalived"], programs::add(Layer::with_accounts(), root, &used)?)?;
+    }
+    // The network plugin of the cluster templates. Its public image has these programs from BusyBox.
+    let flannel = Layer::with_accounts().file("opt/bin/flanneld", bin.join("flanneld"));
+    let flannel = with_firewall(flannel, root, &["/bin/sh", "/bin/cat", "/bin/mv", "/bin/sleep"])?;
+    store.add("flannel", None, &["/opt/bin/flanneld"], flannel)?;
     store.finish()
 }
 
-/// Returns the layer of kube-proxy with its wrapper and firewall programs.
+/// Returns the layer of kube-proxy with its wrapper.
 fn kube_proxy(root: &Path, bin: &Path) -> Result<Layer> {
-    let mut layer = Layer::with_accounts()
+    let layer = Layer::with_accounts()
         .text("usr/local/bin/kube-proxy", 0o755, KUBE_PROXY)
         .file("usr/local/bin/kube-proxy.real", bin.join("kube-proxy"));
+    with_firewall(layer, root, &["/bin/sh", "/bin/sed", "/usr/sbin/conntrack"])
+}
+
+/// Adds iptables, nft and other programs of the root file system.
+fn with_firewall(mut layer: Layer, root: &Path, others: &[&str]) -> Result<Layer> {
     let extensions = root.join("usr/lib/x86_64-linux-gnu/xtables");
-    let mut used: Vec<String> =
-        ["/bin/sh", "/bin/sed", "/usr/sbin/nft", "/usr/sbin/xtables-nft-multi", "/usr/sbin/conntrack"]
-            .map(str::to_owned)
-            .to_vec();
+    let used = ["/usr/sbin/nft", "/usr/sbin/xtables-nft-multi"].iter().chain(others);
+    let mut used: Vec<String> = used.map(|&program| program.to_owned()).collect();
     for entry in fs::read_dir(&extensions).with_context(|| format!("cannot read {}", extensions.display()))? {
         let name = entry?.file_name();
         used.push(format!("/usr/lib/x86_64-linux-gnu/xtables/{}", name.to_string_lossy()));

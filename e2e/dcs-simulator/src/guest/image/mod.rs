@@ -35,6 +35,7 @@ const BINARIES: &[&str] = &[
     "ctr",
     "etcd",
     "etcdctl",
+    "flanneld",
     "kube-apiserver",
     "kube-controller-manager",
     "kube-proxy",
