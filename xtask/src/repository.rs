@@ -35,7 +35,9 @@ pub fn write(output: &Path, providers: &[(&Provider, String)], registry: &str, k
         fs::copy(source.join("metadata.yaml"), directory.join("metadata.yaml"))?;
         for template in fs::read_dir(source.join("templates")).into_iter().flatten() {
             let template = template?;
-            fs::copy(template.path(), directory.join(template.file_name()))?;
+            if template.file_type()?.is_file() {
+                fs::copy(template.path(), directory.join(template.file_name()))?;
+            }
         }
     }
     // Providers of earlier runs remain in the repository.

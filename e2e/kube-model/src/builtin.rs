@@ -16,10 +16,11 @@ pub const API_EXTENSIONS: &str = "apiextensions.k8s.io";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// Kinds that are only stored: group, kind, plural, and whether they are namespaced.
-const PLAIN: [(&str, &str, &str, bool); 4] = [
+const PLAIN: [(&str, &str, &str, bool); 5] = [
     ("", "PersistentVolume", "persistentvolumes", false),
     ("", "PersistentVolumeClaim", "persistentvolumeclaims", true),
     ("", "Service", "services", true),
+    ("", "ServiceAccount", "serviceaccounts", true),
     ("storage.k8s.io", "VolumeAttachment", "volumeattachments", false),
 ];
 

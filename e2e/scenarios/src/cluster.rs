@@ -141,7 +141,8 @@ impl Shape {
             ("DCS_VM_TEMPLATE", "vm-template-name"),
         ];
         let variables = variables.into_iter().filter_map(|(name, value)| Some((name, values.remove(value)?)));
-        variables.chain([("DCS_WORKER_POOL", format!("{}-worker-pool", self.name))]).collect()
+        let format = (self.boot == BootFormat::CloudConfig).then(|| ("DCS_BOOT_FORMAT", "cloud-config".to_owned()));
+        variables.chain([("DCS_WORKER_POOL", format!("{}-worker-pool", self.name))]).chain(format).collect()
     }
 
     fn adjust(&self, object: &mut Value) {

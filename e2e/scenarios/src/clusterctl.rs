@@ -95,6 +95,7 @@ impl Clusterctl {
         clusterctl.arg("--kubeconfig").arg(&management.kubeconfig);
         // The published manifests need this feature, which upstream's kubeadm providers disable by default.
         clusterctl.env("EXP_KUBEADM_BOOTSTRAP_FORMAT_IGNITION", "true");
+        clusterctl.env("CLUSTER_TOPOLOGY", "true");
         clusterctl
     }
 }

@@ -10,6 +10,7 @@ pub mod crash_points;
 pub mod dcs_bench;
 pub mod demo;
 pub mod environment;
+pub mod flavor;
 pub mod fleet;
 pub mod invariants;
 pub mod isolation;

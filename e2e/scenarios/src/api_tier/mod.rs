@@ -184,8 +184,10 @@ impl Tier {
 fn core_definitions() -> Result<String> {
     let folder = toolchain::source_of("cluster-api")?.join("core/config/crd/bases");
     let mut definitions = Vec::new();
-    for plural in ["clusterclasses", "clusters", "machinedeployments", "machinepools", "machines"] {
-        let file = folder.join(format!("cluster.x-k8s.io_{plural}.yaml"));
+    let plurals =
+        ["clusterclasses", "clusters", "machinedeployments", "machinehealthchecks", "machinepools", "machines"];
+    let files = plurals.map(|plural| folder.join(format!("cluster.x-k8s.io_{plural}.yaml")));
+    for file in files.into_iter().chain([folder.join("addons.cluster.x-k8s.io_clusterresourcesets.yaml")]) {
         let text = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
         definitions.extend(manifests::documents(&text)?);
     }

@@ -25,7 +25,8 @@ const VARIABLES: [(&str, &str); 7] = [
 pub fn checks<'a>(server: &'a Server<'a>, toolchain: &'a Path) -> Result<Vec<Check<'a>>> {
     let directory = paths::workspace().join("infra-dcs/templates");
     let templates = fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
-    let checks = templates.map(|template| {
+    let files = templates.filter(|entry| !entry.as_ref().is_ok_and(|entry| entry.path().is_dir()));
+    let checks = files.map(|template| {
         let template = template?.path();
         let name = template.file_name().unwrap_or_default().to_string_lossy().into_owned();
         Ok(check(format!("{name} passes a server-side dry run"), is_accepted(server, toolchain, template)))

@@ -20,6 +20,7 @@ use super::steps;
 use crate::{
     cluster::Shape,
     environment::Environment,
+    flavor::{self, Flavor},
     fleet::{self, Role, is_available},
     invariants, manifests, process,
     tree::{self, CONTROL_PLANE, POOL, TEMPLATE},
@@ -79,21 +80,12 @@ async fn replace_twice(environment: &mut Environment, shape: &mut Shape, progres
 
 /// Creates a cluster with `clusterctl generate cluster`.
 async fn create(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let mut objects = shape.objects()?;
-    objects.retain(|object| ["Namespace", "Secret", POOL.2].iter().any(|kind| object["kind"] == *kind));
-    let mut generate = environment.clusterctl.command(&environment.management, &["generate", "cluster", &shape.name]);
-    generate
-        .args(["--target-namespace", &shape.namespace, "--kubernetes-version", &shape.version])
-        .arg(format!("--control-plane-machine-count={}", shape.control_plane))
-        .arg(format!("--worker-machine-count={}", shape.workers))
-        .envs(shape.variables());
-    let yaml = process::output(&mut generate, None).await?;
+    let list = manifests::list(&flavor::render(environment, shape, Flavor::Default, &[]).await?);
     // The following steps use the names of the published manifests.
     let name = &shape.name;
-    let yaml = yaml.replace(&format!("{name}-control-plane"), &format!("{name}-kcp"));
-    let yaml = yaml.replace(&format!("{name}-workers"), &format!("{name}-md-0"));
-    objects.extend(manifests::documents(&yaml)?);
-    steps::apply_as_user(environment, &objects).await?;
+    let list = list.replace(&format!("{name}-control-plane"), &format!("{name}-kcp"));
+    let list = list.replace(&format!("{name}-workers"), &format!("{name}-md-0"));
+    process::output(environment.management.kubectl().args(["apply", "--filename", "-"]), Some(list.as_bytes())).await?;
     steps::available(environment, shape, progress).await.map(drop)
 }
 

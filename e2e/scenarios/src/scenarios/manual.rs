@@ -151,8 +151,6 @@ fn values(environment: &Environment, shape: &Shape) -> Result<Vec<(&'static str,
         ("PORT_GROUP=nodes", "PORT_GROUP=pg-nodes"),
         ("DATASTORE_CLUSTER=nodes", "DATASTORE_CLUSTER=dsc-kubernetes"),
         ("datastoreClusterName: nodes", "datastoreClusterName: dsc-kubernetes"),
-        // Workload clusters of memory guests have no OpenAPI documents.
-        ("apply --filename network", "apply --validate=false --filename network"),
         // A smaller control plane is upgraded sooner.
         ("--replicas 5", "--replicas 1"),
         ("--timeout 30m", "--timeout 5m"),

@@ -12,8 +12,6 @@
   exceptions:
   - block: kubectl apply --filename site.yaml
     before: test -f target/releases/repository/infrastructure-dcs/*/site.yaml
-  - block: --filename network-plugin.yaml
-    before: kubectl create configmap network-plugin --dry-run=client --output yaml > network-plugin.yaml
   # A machine that is deleted while it is created takes two minutes more.
   - block: 'metadata: {name: "demo-workers-2"'
     before: kubectl wait --for condition=ScalingUp=False --timeout 5m machinedeployment/demo-workers

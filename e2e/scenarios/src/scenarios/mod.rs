@@ -3,13 +3,17 @@
 mod bad_input;
 mod clusterctl;
 mod crashes;
+mod default_template;
 mod doctor;
+mod flavors;
 pub mod idle;
 mod ipam;
 mod lifecycle;
 mod manual;
+mod mirror;
 mod permissions;
 mod placement;
+pub mod pod_network;
 mod remediation;
 mod self_hosted;
 pub mod steps;
@@ -80,6 +84,10 @@ enum Run {
     Lifecycle,
     /// The same, and check that an idle cluster causes no writes, and that the cluster behaves as recorded.
     Conformance,
+    /// Check the pod network and the security settings of the default template.
+    DefaultTemplate,
+    /// Create a cluster from each flavor, and update the ClusterClass.
+    Flavors,
     /// Scale workers and control plane up and down.
     Scale,
     /// Objects that others refer to are missing at first.
@@ -135,6 +143,21 @@ const SCENARIOS: &[Scenario] = &[
         name: "three and two with cloud-init, and one control plane machine in another namespace",
         clusters: &[(2, 3, 2, BootFormat::CloudConfig), (3, 1, 0, BootFormat::Ignition)],
         run: Run::Lifecycle,
+    },
+    Scenario {
+        name: "every flavor creates a cluster, and the ClusterClass is updated",
+        clusters: &[
+            (20, 1, 1, BootFormat::CloudConfig),
+            (21, 3, 1, BootFormat::Ignition),
+            (22, 1, 1, BootFormat::Ignition),
+            (23, 1, 1, BootFormat::Ignition),
+        ],
+        run: Run::Flavors,
+    },
+    Scenario {
+        name: "the default template connects pods and encrypts Secrets",
+        clusters: &[(24, 1, 1, BootFormat::Ignition)],
+        run: Run::DefaultTemplate,
     },
     Scenario {
         name: "clusterctl replaces upstream's kubeadm providers, restores them, and moves the cluster",
@@ -274,8 +297,10 @@ impl Scenario {
     /// Images of sandbox guests do not contain the next patch release of Kubernetes. Memory guests run no programs.
     fn supports(&self, guests: Guests) -> bool {
         match self.run {
-            Run::Clusterctl | Run::MoveDuringHandover | Run::Remediation | Run::Manual => guests == Guests::Memory,
-            Run::SelfHosted | Run::VirtualAddress | Run::Upgrade => guests == Guests::Sandbox,
+            Run::Clusterctl | Run::MoveDuringHandover | Run::Remediation | Run::Manual | Run::Flavors => {
+                guests == Guests::Memory
+            }
+            Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             _ => true,
         }
     }
@@ -289,14 +314,18 @@ impl Scenario {
 
     /// Whether a scenario takes too long for CI. Sandbox guests run only what depends on real nodes.
     fn needs_soak(&self, guests: Guests) -> bool {
-        let needs_nodes = matches!(self.run, Run::Lifecycle | Run::Conformance | Run::Scale);
+        let needs_nodes = matches!(self.run, Run::Lifecycle | Run::Conformance | Run::Scale | Run::DefaultTemplate);
         self.run == Run::SingleCrashes || guests == Guests::Sandbox && !needs_nodes
     }
 
     fn shapes(&self, version: &str, network: Network) -> Vec<Shape> {
         let shape = |(number, (index, control_plane, workers, boot)): (usize, &(u8, u32, u32, BootFormat))| Shape {
             name: format!("c{index}"),
-            namespace: if number == 0 { NAMESPACE.to_owned() } else { format!("{NAMESPACE}-{number}") },
+            namespace: if number == 0 || number == 1 && self.run == Run::Flavors {
+                NAMESPACE.to_owned()
+            } else {
+                format!("{NAMESPACE}-{number}")
+            },
             index: u16::from(*index),
             control_plane: *control_plane,
             workers: *workers,
@@ -333,6 +362,8 @@ impl Scenario {
         match self.run {
             Run::Lifecycle => lifecycle::run(environment, shapes, progress).await?,
             Run::Conformance => lifecycle::conformance(environment, shapes, options, progress).await?,
+            Run::DefaultTemplate => default_template::run(environment, shapes, progress).await?,
+            Run::Flavors => flavors::run(environment, shapes, progress).await?,
             Run::Scale => lifecycle::scale(environment, shapes, progress).await?,
             Run::BadInput => bad_input::run(environment, shapes, progress).await?,
             Run::WrongVersion => bad_input::wrong_version(environment, shapes, progress).await?,

@@ -10,7 +10,7 @@ use super::steps;
 use crate::{cluster::Shape, environment::Environment, wait};
 
 /// Compute clusters of the site. The first one is in the default inventory.
-const COMPUTE_CLUSTERS: [&str; 3] = ["compute-kubernetes", "compute-b", "compute-c"];
+pub const COMPUTE_CLUSTERS: [&str; 3] = ["compute-kubernetes", "compute-b", "compute-c"];
 /// DCS migrates VMs after their boot media were removed.
 const TIMEOUT: Duration = Duration::from_secs(120);
 

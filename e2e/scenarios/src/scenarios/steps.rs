@@ -18,6 +18,7 @@ use kube::{
     api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams},
 };
 use serde_json::{Value, json};
+use tokio::process::Command;
 use xtask::progress::Progress;
 
 use crate::{
@@ -112,6 +113,13 @@ pub async fn vms(environment: &Environment, shape: &Shape) -> Result<Vec<Value>>
     let is_of_cluster =
         |vm: &Value| vm["isTemplate"] != true && vm["name"].as_str().unwrap_or_default().starts_with(&prefix);
     Ok(all.into_iter().filter(is_of_cluster).collect())
+}
+
+/// Runs a command in the sandbox guest with an ID, and returns its output. Fails if the VM is not running.
+pub async fn run_in_guest(environment: &Environment, vm: &str, command: &[&str]) -> Result<String> {
+    let mut simulator = Command::new(environment.inputs.binaries.join("basalt-dcs-simulator"));
+    simulator.args(["exec", "--data-dir"]).arg(environment.dir.join("site")).arg(vm).args(command);
+    process::output(&mut simulator, None).await
 }
 
 /// Applies objects on the client side, as the published instructions say.
@@ -260,6 +268,11 @@ pub async fn delete_within(
                 delete_object(environment, &api, &name, deadline).await?;
             }
         }
+    }
+    // Nor does it own the network plugin of the templates.
+    for kind in [("addons.cluster.x-k8s.io", "v1beta2", "ClusterResourceSet"), ("", "v1", "ConfigMap")] {
+        let api = tree::api(&environment.management.client, &shape.namespace, kind);
+        delete_object(environment, &api, &format!("{}-flannel", shape.name), deadline).await?;
     }
     let remaining = site_objects(environment, shape).await?;
     if !remaining.is_empty() {

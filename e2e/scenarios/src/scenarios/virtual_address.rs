@@ -5,11 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use reqwest::Method;
 use serde_json::json;
-use tokio::process::Command;
 use xtask::progress::Progress;
 
 use super::{steps, workload};
-use crate::{cluster::Shape, environment::Environment, invariants, process, wait};
+use crate::{cluster::Shape, environment::Environment, invariants, wait};
 
 /// keepalived on another machine waits four seconds for the one that has the address.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,11 +50,8 @@ async fn holders(environment: &Environment, shape: &Shape) -> Result<Vec<String>
     let mut found = Vec::new();
     for vm in steps::vms(environment, shape).await? {
         let id = vm["id"].as_str().unwrap_or_default();
-        let mut show = Command::new(environment.inputs.binaries.join("basalt-dcs-simulator"));
-        show.args(["exec", "--data-dir"]).arg(environment.dir.join("site")).arg(id);
-        show.args(["ip", "-oneline", "address", "show", "to", &shape.endpoint().to_string()]);
-        // Fails if the VM is not running.
-        if process::output(&mut show, None).await.is_ok_and(|text| !text.trim().is_empty()) {
+        let show = ["ip", "-oneline", "address", "show", "to", &shape.endpoint().to_string()];
+        if steps::run_in_guest(environment, id, &show).await.is_ok_and(|text| !text.trim().is_empty()) {
             found.push(id.to_owned());
         }
     }

@@ -68,7 +68,7 @@ pub async fn check_etcd_members(environment: &Environment, shape: &Shape) -> Res
     let (members, voters) = match environment.network.guests {
         Guests::Memory => memory_members(environment, shape).await?,
         Guests::Sandbox => {
-            let text = Kubectl::new(environment, shape).await?.etcd_members().await?;
+            let text = Kubectl::new(environment, shape).await?.etcdctl("member list").await?;
             let members: Vec<String> = text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
             let is_voter = |line: &&String| line.contains("started") && line.trim_end().ends_with("false");
             let voters = members.iter().filter(is_voter).count();
@@ -96,17 +96,17 @@ async fn memory_members(environment: &Environment, shape: &Shape) -> Result<(Vec
 }
 
 /// kubectl for a workload cluster.
-struct Kubectl<'a> {
+pub(super) struct Kubectl<'a> {
     environment: &'a Environment,
     kubeconfig: PathBuf,
 }
 
 impl<'a> Kubectl<'a> {
-    async fn new(environment: &'a Environment, shape: &Shape) -> Result<Self> {
+    pub(super) async fn new(environment: &'a Environment, shape: &Shape) -> Result<Self> {
         Ok(Self { environment, kubeconfig: steps::kubeconfig(environment, shape).await? })
     }
 
-    async fn run(&self, arguments: &[&str], input: Option<&[u8]>) -> Result<String> {
+    pub(super) async fn run(&self, arguments: &[&str], input: Option<&[u8]>) -> Result<String> {
         kubectl(self.environment, &self.kubeconfig, arguments, input).await
     }
 
@@ -120,12 +120,13 @@ impl<'a> Kubectl<'a> {
         found.map(|(pod, _)| pod.to_owned()).with_context(|| format!("no {component} pod runs on the nodes {nodes}"))
     }
 
-    async fn etcd_members(&self) -> Result<String> {
+    /// Runs a command of etcdctl in a pod of etcd.
+    pub(super) async fn etcdctl(&self, command: &str) -> Result<String> {
         let pod = self.static_pod("etcd").await?;
-        let command = "etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt \
-                       --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key member list";
+        let etcdctl = "etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt \
+                       --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
         let mut arguments = vec!["exec", "--namespace=kube-system", &pod, "--"];
-        arguments.extend(command.split_whitespace());
+        arguments.extend(etcdctl.split_whitespace().chain(command.split_whitespace()));
         self.run(&arguments, None).await
     }
 

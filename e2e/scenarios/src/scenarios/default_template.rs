@@ -1,0 +1,101 @@
+//! What the default template promises, on nodes that run the real components.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use xtask::progress::Progress;
+
+use super::{mirror::Mirror, pod_network, steps, workload};
+use crate::{
+    cluster::Shape,
+    environment::Environment,
+    flavor::{self, Flavor},
+    invariants,
+};
+
+/// Timeout for flannel, CoreDNS and the pods of the check.
+const POD_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Creates a cluster whose control plane boots with Ignition and whose worker boots with cloud-init. They get all images
+/// from a mirror, which replaces the registry in the settings of their image.
+pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
+    let mirror = Mirror::start(environment.network).await?;
+    let variables = [
+        ("DCS_REGISTRY_MIRROR", mirror.url.as_str()),
+        ("DCS_REGISTRY_CA_B64", &mirror.authority),
+        ("POD_CIDR", "10.200.0.0/16"),
+    ];
+    for shape in shapes {
+        let mut objects = flavor::render(environment, shape, Flavor::Default, &variables).await?;
+        let workers = objects.iter_mut().find(|object| object["kind"] == "KubeadmConfigTemplate");
+        workers.context("no KubeadmConfigTemplate")?["spec"]["template"]["spec"]["format"] = json!("cloud-config");
+        steps::apply_as_user(environment, &objects).await?;
+        steps::available(environment, shape, progress).await?;
+        steps::nodes_ready(environment, shape, progress).await?;
+
+        let [control_plane, worker] = ["cp", "worker"].map(|role| format!("{}-{role}-1", shape.name));
+        pod_network::check(environment, shape, [&control_plane, &worker], POD_TIMEOUT, progress).await?;
+        let stage = progress.stage("settings");
+        for vm in [&control_plane, &worker] {
+            check_node(environment, shape, vm, &mirror).await?;
+        }
+        check_api_server(environment, shape, &control_plane).await?;
+        stage.done("flannel, mirror, sudo, encryption, certificates");
+        invariants::hold(environment, shape).await?;
+        steps::delete(environment, shape, progress).await?;
+    }
+    Ok(())
+}
+
+async fn check_node(environment: &Environment, shape: &Shape, node: &str, mirror: &Mirror) -> Result<()> {
+    let run = async |script: &str| run_on(environment, shape, node, script).await;
+    let routes = run("ip route show root 10.200.0.0/16").await?;
+    let mut to_other_nodes = routes.lines().filter(|route| route.contains(" via ")).peekable();
+    let uses_flannel = to_other_nodes.peek().is_some() && to_other_nodes.all(|route| route.contains("dev flannel.1"));
+    ensure!(uses_flannel, "{node} has these routes to pods:\n{routes}");
+    let networks = run("cd /etc/cni/net.d && ls *.conf*").await?;
+    ensure!(networks.trim() == "10-flannel.conflist", "{node} has the networks {networks}");
+
+    let hosts = run("grep '^.host[.]' /etc/containerd/certs.d/_default/hosts.toml").await?;
+    ensure!(hosts.trim() == format!("[host.\"{}\"]", mirror.url), "{node} pulls images from {hosts}");
+    // The image does not have the program.
+    let rules = run("cat /etc/sudoers.d/*").await?;
+    ensure!(rules.contains("boot ALL=(ALL) NOPASSWD:ALL\n"), "sudo on {node} has the rules\n{rules}");
+
+    // The API server gets logs from the kubelet, whose certificate it verifies.
+    let kubectl = workload::Kubectl::new(environment, shape).await?;
+    let on_node = format!("--field-selector=spec.nodeName={node}");
+    let get = ["get", "pods", "--namespace=kube-system", "--selector=k8s-app=flannel", &on_node, "--output=name"];
+    let pod = kubectl.run(&get, None).await?;
+    let log = kubectl.run(&["logs", "--namespace=kube-system", pod.trim()], None).await?;
+    ensure!(log.contains("flannel is ready"), "the log of flannel on {node} is\n{log}");
+    Ok(())
+}
+
+async fn check_api_server(environment: &Environment, shape: &Shape, node: &str) -> Result<()> {
+    let kubectl = workload::Kubectl::new(environment, shape).await?;
+    kubectl.run(&["create", "secret", "generic", "example", "--from-literal=value=plain-text"], None).await?;
+    let stored = kubectl.etcdctl("get /registry/secrets/default/example --print-value-only").await?;
+    ensure!(stored.starts_with("k8s:enc:") && !stored.contains("plain-text"), "etcd has the Secret as {stored:?}");
+
+    let pod = format!("kube-apiserver-{node}");
+    let get = ["get", "pod", "--namespace=kube-system", &pod, "--output=jsonpath={.spec.containers[0].command}"];
+    let command = kubectl.run(&get, None).await?;
+    let verifies = command.contains("--kubelet-certificate-authority=/etc/kubernetes/pki/ca.crt");
+    ensure!(verifies, "the API server does not verify kubelets: {command}");
+
+    for name in ["ca", "apiserver", "etcd/peer", "kubelet"] {
+        let file = format!("/etc/kubernetes/pki/{name}.crt");
+        let text = run_on(environment, shape, node, &format!("openssl x509 -noout -text -in {file}")).await?;
+        ensure!(text.contains("NIST CURVE: P-256"), "{file} has another key:\n{text}");
+    }
+    Ok(())
+}
+
+/// Runs a script on a node, whose VM has the same name.
+async fn run_on(environment: &Environment, shape: &Shape, node: &str, script: &str) -> Result<String> {
+    let vms = steps::vms(environment, shape).await?;
+    let id = vms.iter().find(|vm| vm["name"] == node).and_then(|vm| vm["id"].as_str());
+    steps::run_in_guest(environment, id.with_context(|| format!("{node} has no VM"))?, &["sh", "-c", script]).await
+}

@@ -1,0 +1,11 @@
+# include introduction.yaml
+# Pools need one free entry more than machines, for updates.
+# include infrastructure.yaml
+---
+# include control-plane.yaml
+---
+# include workers.yaml
+---
+# include machines.yaml
+---
+# include network-plugin.yaml

@@ -1,0 +1,4 @@
+apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
+kind: DCSClusterTemplate
+matchResources:
+  infrastructureCluster: true

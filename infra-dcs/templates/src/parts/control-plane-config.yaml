@@ -1,0 +1,18 @@
+# include node.yaml
+initConfiguration:
+  # include kubelet.yaml
+joinConfiguration:
+  # include kubelet.yaml
+clusterConfiguration:
+  imageRepository: ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
+  encryptionAlgorithm: ECDSA-P256
+  apiServer:
+    extraVolumes:
+    - name: encryption-provider
+      hostPath: /etc/kubernetes/encryption-provider.conf
+      mountPath: /etc/kubernetes/encryption-provider.conf
+      pathType: File
+      readOnly: true
+    extraArgs:
+    - name: encryption-provider-config
+      value: /etc/kubernetes/encryption-provider.conf

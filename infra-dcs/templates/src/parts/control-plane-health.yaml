@@ -1,0 +1,4 @@
+# include checks.yaml
+remediation:
+  triggerIf:
+    unhealthyLessThanOrEqualTo: 1

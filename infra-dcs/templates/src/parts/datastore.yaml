@@ -1,0 +1,2 @@
+datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
+datastoreName: ${DCS_DATASTORE:=""}

@@ -1,0 +1,8 @@
+patches:
+  directory: /etc/kubernetes/patches
+nodeRegistration:
+  kubeletExtraArgs:
+  - name: provider-id
+    value: PROVIDER_ID
+  - name: node-ip
+    value: NODE_IP

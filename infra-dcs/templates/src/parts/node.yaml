@@ -1,0 +1,27 @@
+format: ${DCS_BOOT_FORMAT:=ignition}
+users:
+- name: boot
+  sudo: ALL=(ALL) NOPASSWD:ALL
+  sshAuthorizedKeys: ["${DCS_SSH_KEY}"]
+ntp:
+  servers: ${DCS_NTP_SERVERS:=[]}
+  # `true` if the variable is set. Otherwise, the settings of the image remain.
+  enabled: ${DCS_NTP_SERVERS/${DCS_NTP_SERVERS:=-}/true #}false
+files:
+- path: /etc/kubernetes/patches/kubeletconfiguration+merge.yaml
+  content: |
+    # The provider issues this certificate.
+    tlsCertFile: /etc/kubernetes/pki/kubelet.crt
+    tlsPrivateKeyFile: /etc/kubernetes/pki/kubelet.key
+- path: /etc/containerd/registry-mirror
+  content: "${DCS_REGISTRY_MIRROR:= }"
+- path: /etc/containerd/registry-ca.crt
+  encoding: base64
+  content: "${DCS_REGISTRY_CA_B64:=Cg==}" # The default is an empty line.
+- path: /etc/containerd/registry-setup.sh
+  content: |
+    # include registry-setup.sh
+preKubeadmCommands:
+# The provider writes this script if the machine has disks to format and mount.
+- if [ -f /etc/disk-setup.sh ]; then bash /etc/disk-setup.sh || exit 1; fi
+- sh /etc/containerd/registry-setup.sh || exit 1

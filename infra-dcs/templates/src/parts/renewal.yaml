@@ -1,0 +1,3 @@
+rollout:
+  before:
+    certificatesExpiryDays: 30 # Machines are replaced before their certificates expire.

@@ -1,0 +1,3 @@
+# include node.yaml
+joinConfiguration:
+  # include kubelet.yaml
