@@ -182,6 +182,7 @@ spec:
         name: ${DCS_CONTROL_PLANE_POOL:=control-plane}
         apiGroup: ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
         kind: ${DCS_POOL_KIND:=DCSIpHostnamePool}
+      bootMediaLayout: ${DCS_BOOT_MEDIA_LAYOUT:=Ignition}
       location:
         type: folder
         name: ${DCS_FOLDER}
@@ -227,6 +228,7 @@ spec:
         name: ${DCS_WORKER_POOL:=workers}
         apiGroup: ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
         kind: ${DCS_POOL_KIND:=DCSIpHostnamePool}
+      bootMediaLayout: ${DCS_BOOT_MEDIA_LAYOUT:=Ignition}
       location:
         type: folder
         name: ${DCS_FOLDER}

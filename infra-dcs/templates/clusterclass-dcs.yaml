@@ -380,6 +380,7 @@ spec:
         name: variable
         apiGroup: ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
         kind: ${DCS_POOL_KIND:=DCSIpHostnamePool}
+      bootMediaLayout: ${DCS_BOOT_MEDIA_LAYOUT:=Ignition}
       location:
         type: folder
         name: ${DCS_FOLDER}
@@ -480,6 +481,7 @@ spec:
         name: variable
         apiGroup: ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
         kind: ${DCS_POOL_KIND:=DCSIpHostnamePool}
+      bootMediaLayout: ${DCS_BOOT_MEDIA_LAYOUT:=Ignition}
       location:
         type: folder
         name: ${DCS_FOLDER}

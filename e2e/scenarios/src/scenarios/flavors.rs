@@ -58,6 +58,8 @@ async fn live(environment: &mut Environment, shapes: &[Shape], progress: &Progre
     ensure!(volumes.values().filter(|vm| !vm.is_null()).count() == 4, "the persistent volumes are {volumes:?}");
     placement::check(environment, persistent).await?;
     check_time_servers(environment, persistent).await?;
+    let machine = spec(environment, persistent, tree::DCS_MACHINE).await?;
+    ensure!(machine["bootMediaLayout"] == "ConfigDrive", "a machine has the spec {machine}");
     let daemon_sets = Kubectl::new(environment, topology).await?.run(&["get", "daemonsets", "-A"], None).await?;
     ensure!(!daemon_sets.contains("flannel"), "flannel is switched off, but runs:\n{daemon_sets}");
     for shape in [default, topology] {
@@ -102,7 +104,11 @@ async fn create(environment: &Environment, default: &Shape, persistent: &Shape, 
         ("POD_CIDR", "10.200.0.0/16"),
     ];
     let domains = json!(placement::COMPUTE_CLUSTERS.map(|name| json!({"name": name}))).to_string();
-    let distributed = vec![("DCS_FAILURE_DOMAINS", domains.as_str()), ("DCS_NTP_SERVERS", "[127.0.0.123, '::1']")];
+    let distributed = vec![
+        ("DCS_FAILURE_DOMAINS", domains.as_str()),
+        ("DCS_BOOT_MEDIA_LAYOUT", "ConfigDrive"),
+        ("DCS_NTP_SERVERS", "[127.0.0.123, '::1']"),
+    ];
     for (shape, flavor, variables) in [
         (persistent, Flavor::PersistentDisks, distributed),
         (default, Flavor::Default, [&infrastructure[..], &machines].concat()),

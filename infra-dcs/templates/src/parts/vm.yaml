@@ -1,3 +1,4 @@
+bootMediaLayout: ${DCS_BOOT_MEDIA_LAYOUT:=Ignition}
 location:
   type: folder
   name: ${DCS_FOLDER}
