@@ -8,8 +8,8 @@ use crate::{
     cluster::{BootFormat, Replicas, Shape},
     environment::{Environment, Inputs, Setup},
     network::{Guests, Network},
-    scenarios::{steps, workload},
-    tree,
+    scenarios::{mirror::Mirror, qemu, steps, workload},
+    site, tree, vm_template,
 };
 
 /// Options of the demo.
@@ -48,7 +48,9 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     let shape = Shape { control_plane, workers, boot: options.boot, ..Shape::new("demo", version, network) };
     // Memory guests boot so quickly that they would only wait for the site.
     let real_time = options.guests != Guests::Memory;
-    let setup = Setup { balancers: vec![shape.balancer()], real_time, ..Setup::default() };
+    let mut inventory = site::default_inventory(&inputs.binaries).await?;
+    vm_template::add_share(&mut inventory);
+    let setup = Setup { balancers: vec![shape.balancer()], inventory: Some(inventory), real_time, ..Setup::default() };
     let mut environment = Environment::start("demo", shape.network, inputs, &setup, progress).await?;
     let result = tokio::select! {
         result = show(&mut environment, &shape, options.keep, progress) => result,
@@ -62,7 +64,14 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
 }
 
 async fn show(environment: &mut Environment, shape: &Shape, keep: bool, progress: &Progress) -> Result<()> {
-    let took = steps::create(environment, shape, progress).await?;
+    let (took, _mirror) = if shape.network.guests == Guests::Qemu {
+        let template = vm_template::import(environment, shape, "basalt-node", "bios", progress).await?;
+        let mirror = Mirror::start(shape.network).await?;
+        steps::apply_as_user(environment, &qemu::render(environment, shape, &mirror, &template).await?).await?;
+        (steps::available_within(environment, shape, qemu::TIMEOUT, progress).await?, Some(mirror))
+    } else {
+        (steps::create(environment, shape, progress).await?, None)
+    };
     steps::nodes_ready(environment, shape, progress).await?;
     println!("\n{}", tree::render(&environment.management.client, &shape.namespace).await?);
     let kubeconfig = steps::kubeconfig(environment, shape).await?;
@@ -79,7 +88,7 @@ async fn show(environment: &mut Environment, shape: &Shape, keep: bool, progress
     if keep {
         let kubectl = environment.toolchain.join("kubectl").display().to_string();
         let (kubectl, user) = match shape.network.guests {
-            Guests::Sandbox => (format!("nsenter --net=/run/netns/basalt-demo {kubectl}"), ", as root"),
+            Guests::Sandbox | Guests::Qemu => (format!("nsenter --net=/run/netns/basalt-demo {kubectl}"), ", as root"),
             Guests::Memory => (kubectl, ""),
         };
         println!("\nEverything runs until Ctrl-C. In another terminal{user}:");

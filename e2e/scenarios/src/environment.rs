@@ -109,7 +109,7 @@ impl Environment {
         let dir = folder.path().to_owned();
         let logs = dir.join("logs");
         fs::create_dir_all(&logs)?;
-        if network.guests == Guests::Sandbox {
+        if network.guests != Guests::Memory {
             isolation::make_network(site::BRIDGE, &format!("{}/16", network.address(0, 1))).await?;
         }
 

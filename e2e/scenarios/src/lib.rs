@@ -24,4 +24,5 @@ mod run_folder;
 pub mod scenarios;
 pub mod site;
 pub mod tree;
+pub mod vm_template;
 mod wait;

@@ -51,11 +51,11 @@ async fn main() -> ExitCode {
 async fn run(cli: Cli) -> Result<ExitCode> {
     // If the parent process is killed, stop as with Ctrl-C.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM))?;
-    // Sandbox guests need a network namespace.
+    // Sandbox and QEMU guests need a network namespace.
     let namespace = match &cli.task {
-        Task::Demo(options) => (options.guests == Guests::Sandbox).then_some("demo"),
+        Task::Demo(options) => (options.guests != Guests::Memory).then_some("demo"),
         Task::Bench(_) => Some("bench"),
-        Task::Run(options) => (options.guests == Guests::Sandbox).then_some(options.environment.as_str()),
+        Task::Run(options) => (options.guests != Guests::Memory).then_some(options.environment.as_str()),
         Task::Fleet(_) | Task::Dcs(_) | Task::Api(_) => None,
     };
     if let Some(name) = namespace.filter(|_| !isolation::is_inside()) {
@@ -70,7 +70,7 @@ async fn run(cli: Cli) -> Result<ExitCode> {
         Task::Fleet(options) => fleet::run(&cli.inputs, &options, &progress).await.map(|()| ExitCode::SUCCESS),
         Task::Dcs(options) => dcs_bench::run(&cli.inputs, &options, &progress).await.map(|()| ExitCode::SUCCESS),
         Task::Run(options) => {
-            let tier = if options.guests == Guests::Sandbox { "node" } else { "e2e" };
+            let tier = if options.guests == Guests::Memory { "e2e" } else { "node" };
             Ok(finish(tier, scenarios::run(&cli.inputs, &options, &progress).await?))
         }
         Task::Api(options) => Ok(finish("api", api_tier::run(&cli.inputs, &options, &progress).await?)),

@@ -20,6 +20,8 @@ pub enum Guests {
     Sandbox,
     /// Models inside the simulator, which are available in seconds
     Memory,
+    /// Virtual machines only. With `sandbox`, VM templates that have a disk image run in QEMU too
+    Qemu,
 }
 
 /// Second octets of 127/8 for environments on loopback.
@@ -64,8 +66,8 @@ impl Network {
 
     /// Returns a network for these guests that no other environment uses.
     pub fn new(guests: Guests) -> Result<Self> {
-        if guests == Guests::Sandbox {
-            return Ok(Self::ISOLATED);
+        if guests != Guests::Memory {
+            return Ok(Self { guests, ..Self::ISOLATED });
         }
         let network = lock_network()?;
         let first = free_ports(network, management::Ports::COUNT + SITE_PORTS + MANAGERS * PORTS_PER_MANAGER)?;
@@ -87,7 +89,7 @@ impl Network {
     /// Address of the site's REST API and uploads. Pods on sandbox guests reach it.
     pub fn site_address(&self) -> Ipv4Addr {
         match self.guests {
-            Guests::Sandbox => self.address(0, 1),
+            Guests::Sandbox | Guests::Qemu => self.address(0, 1),
             Guests::Memory => Ipv4Addr::LOCALHOST,
         }
     }

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use tokio::process::Command;
+use xtask::fleet::name;
 
 use crate::{
     crash_points::CrashPoints,
@@ -60,8 +61,8 @@ impl Site {
         simulator.args(["--latency-scale", if setup.real_time { "1" } else { "0.02" }]);
         match network.guests {
             Guests::Memory => simulator.args(["--guests=memory", "--strict-kubeadm"]),
-            Guests::Sandbox => {
-                simulator.args(["--guests=sandbox", "--bridge", BRIDGE]).arg("--image-dir").arg(&inputs.images)
+            guests @ (Guests::Sandbox | Guests::Qemu) => {
+                simulator.args(["--guests", &name(guests), "--bridge", BRIDGE]).arg("--image-dir").arg(&inputs.images)
             }
         };
         let mut process = Process::start("dcs-simulator", &mut simulator, &dir.join("logs"))?;

@@ -49,7 +49,7 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
 }
 
 async fn check_node(environment: &Environment, shape: &Shape, node: &str, mirror: &Mirror) -> Result<()> {
-    let run = async |script: &str| run_on(environment, shape, node, script).await;
+    let run = async |script: &str| steps::run_on(environment, shape, node, script).await;
     let routes = run("ip route show root 10.200.0.0/16").await?;
     let mut to_other_nodes = routes.lines().filter(|route| route.contains(" via ")).peekable();
     let uses_flannel = to_other_nodes.peek().is_some() && to_other_nodes.all(|route| route.contains("dev flannel.1"));
@@ -87,15 +87,8 @@ async fn check_api_server(environment: &Environment, shape: &Shape, node: &str) 
 
     for name in ["ca", "apiserver", "etcd/peer", "kubelet"] {
         let file = format!("/etc/kubernetes/pki/{name}.crt");
-        let text = run_on(environment, shape, node, &format!("openssl x509 -noout -text -in {file}")).await?;
+        let text = steps::run_on(environment, shape, node, &format!("openssl x509 -noout -text -in {file}")).await?;
         ensure!(text.contains("NIST CURVE: P-256"), "{file} has another key:\n{text}");
     }
     Ok(())
-}
-
-/// Runs a script on a node, whose VM has the same name.
-async fn run_on(environment: &Environment, shape: &Shape, node: &str, script: &str) -> Result<String> {
-    let vms = steps::vms(environment, shape).await?;
-    let id = vms.iter().find(|vm| vm["name"] == node).and_then(|vm| vm["id"].as_str());
-    steps::run_in_guest(environment, id.with_context(|| format!("{node} has no VM"))?, &["sh", "-c", script]).await
 }

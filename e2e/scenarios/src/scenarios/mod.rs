@@ -10,10 +10,11 @@ pub mod idle;
 mod ipam;
 mod lifecycle;
 mod manual;
-mod mirror;
+pub mod mirror;
 mod permissions;
 mod placement;
 pub mod pod_network;
+pub mod qemu;
 mod remediation;
 mod self_hosted;
 pub mod steps;
@@ -39,7 +40,7 @@ use crate::{
     environment::{Environment, Inputs, Setup},
     fleet,
     network::{Guests, Network},
-    site,
+    site, vm_template,
 };
 
 /// Timeout for the deletion of the clusters of a failed scenario.
@@ -110,6 +111,12 @@ enum Run {
     SelfHosted,
     /// The machine that serves the virtual address of the API server fails.
     VirtualAddress,
+    /// Both machines are QEMU guests with the node image.
+    NodeImage,
+    /// The worker is a QEMU guest with cloud-init.
+    PlainImage,
+    /// The worker of the published manifests is a QEMU guest with the node image.
+    PublishedOnNodeImage,
     /// Crash at every effect during the life of one cluster.
     Crashes,
     /// Crash at one effect per cluster.
@@ -188,6 +195,21 @@ const SCENARIOS: &[Scenario] = &[
         name: "bad input is reported and corrected",
         clusters: &[(5, 1, 0, BootFormat::Ignition)],
         run: Run::BadInput,
+    },
+    Scenario {
+        name: "QEMU: the node image runs a cluster, whose worker reboots and is replaced",
+        clusters: &[(25, 1, 1, BootFormat::Ignition)],
+        run: Run::NodeImage,
+    },
+    Scenario {
+        name: "QEMU: a plain image with cloud-init joins",
+        clusters: &[(26, 1, 1, BootFormat::CloudConfig)],
+        run: Run::PlainImage,
+    },
+    Scenario {
+        name: "QEMU: a worker of the published manifests joins with the node image",
+        clusters: &[(27, 1, 1, BootFormat::Ignition)],
+        run: Run::PublishedOnNodeImage,
     },
     Scenario {
         name: "a cluster manages itself with released images",
@@ -289,6 +311,7 @@ async fn start(
         fleet::add_image(&mut inventory, &other)?;
     }
     placement::add_compute_clusters(&mut inventory)?;
+    vm_template::add_share(&mut inventory);
     let setup = Setup { balancers, inventory: Some(inventory), ..Setup::default() };
     Environment::start(&options.environment, network, inputs, &setup, progress).await
 }
@@ -301,7 +324,9 @@ impl Scenario {
                 guests == Guests::Memory
             }
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
-            _ => true,
+            Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
+            Run::NodeImage => guests != Guests::Memory,
+            _ => guests != Guests::Qemu,
         }
     }
 
@@ -315,7 +340,7 @@ impl Scenario {
     /// Whether a scenario takes too long for CI. Sandbox guests run only what depends on real nodes.
     fn needs_soak(&self, guests: Guests) -> bool {
         let needs_nodes = matches!(self.run, Run::Lifecycle | Run::Conformance | Run::Scale | Run::DefaultTemplate);
-        self.run == Run::SingleCrashes || guests == Guests::Sandbox && !needs_nodes
+        self.run == Run::SingleCrashes || guests != Guests::Memory && !needs_nodes
     }
 
     fn shapes(&self, version: &str, network: Network) -> Vec<Shape> {
@@ -375,6 +400,9 @@ impl Scenario {
             Run::Manual => manual::run(environment, progress).await?,
             Run::SelfHosted => self_hosted::run(environment, shapes, progress).await?,
             Run::VirtualAddress => virtual_address::run(environment, shapes, progress).await?,
+            Run::NodeImage => qemu::node_image(environment, shapes, progress).await?,
+            Run::PlainImage => qemu::plain_image(environment, shapes, progress).await?,
+            Run::PublishedOnNodeImage => qemu::published(environment, shapes, progress).await?,
             Run::Crashes => crashes::at_every_effect(environment, shapes, progress).await?,
             Run::SingleCrashes => crashes::one_by_one(environment, shapes, progress).await?,
         }

@@ -115,11 +115,18 @@ pub async fn vms(environment: &Environment, shape: &Shape) -> Result<Vec<Value>>
     Ok(all.into_iter().filter(is_of_cluster).collect())
 }
 
-/// Runs a command in the sandbox guest with an ID, and returns its output. Fails if the VM is not running.
+/// Runs a command in the sandbox or QEMU guest with an ID, and returns its output. Fails if the VM is not running.
 pub async fn run_in_guest(environment: &Environment, vm: &str, command: &[&str]) -> Result<String> {
     let mut simulator = Command::new(environment.inputs.binaries.join("basalt-dcs-simulator"));
     simulator.args(["exec", "--data-dir"]).arg(environment.dir.join("site")).arg(vm).args(command);
     process::output(&mut simulator, None).await
+}
+
+/// Runs a script on a node, whose VM has the same name.
+pub async fn run_on(environment: &Environment, shape: &Shape, node: &str, script: &str) -> Result<String> {
+    let vms = vms(environment, shape).await?;
+    let id = vms.iter().find(|vm| vm["name"] == node).and_then(|vm| vm["id"].as_str());
+    run_in_guest(environment, id.with_context(|| format!("{node} has no VM"))?, &["sh", "-c", script]).await
 }
 
 /// Applies objects on the client side, as the published instructions say.

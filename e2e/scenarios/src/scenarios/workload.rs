@@ -67,7 +67,7 @@ pub async fn check(environment: &Environment, shape: &Shape, progress: &Progress
 pub async fn check_etcd_members(environment: &Environment, shape: &Shape) -> Result<()> {
     let (members, voters) = match environment.network.guests {
         Guests::Memory => memory_members(environment, shape).await?,
-        Guests::Sandbox => {
+        Guests::Sandbox | Guests::Qemu => {
             let text = Kubectl::new(environment, shape).await?.etcdctl("member list").await?;
             let members: Vec<String> = text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
             let is_voter = |line: &&String| line.contains("started") && line.trim_end().ends_with("false");
