@@ -325,6 +325,10 @@ DCSMachine:
       waits: user
       cause: The site does not have the VM template.
       cure: Correct vmTemplateName of the DCSMachineTemplate, or create the VM template in DCS.
+    VMTemplateWithoutCDROM:
+      waits: user
+      cause: The VM template has no CD-ROM drive, from which a VM reads its boot data.
+      cure: Add a drive to the VM template in DCS, or import one that has a drive.
     ComputeClusterNotFound:
       waits: user
       cause: The site does not have the compute cluster.

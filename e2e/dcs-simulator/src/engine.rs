@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     audit::Audit,
     faults::Faults,
-    site::{Bus, Effect, Firmware, Site, VmId, VmStatus, power::PowerOffResult},
+    site::{Bus, Effect, Firmware, Site, VmId, VmStatus, codes, ovf, power::PowerOffResult},
 };
 
 const POWER_ON_TIMEOUT: Duration = Duration::from_secs(120);
@@ -188,6 +188,17 @@ impl Engine {
             Effect::SizeDisk { volume, bytes } => report(set_size(&self.disk_path(volume), bytes, false), volume),
             Effect::RemoveDisk { volume } => report(remove(&self.disk_path(volume)), volume),
             Effect::RemoveFile { file } => report(remove(&self.file_path(file)), file),
+            Effect::VerifyPackage { task, ref descriptor } => {
+                let descriptor = descriptor.clone();
+                tokio::spawn(async move {
+                    let result = tokio::task::spawn_blocking(move || ovf::verify(&descriptor)).await;
+                    let result = result.unwrap_or_else(|error| Err(codes::INTERNAL.because(error)));
+                    if let Err(error) = &result {
+                        tracing::warn!(task, %error, "Cannot import a package.");
+                    }
+                    self.with(|site, now| site.package_verified(now, task, result));
+                });
+            }
             Effect::PowerOn { task, vm } => {
                 tokio::spawn(async move {
                     let is_on = self.power_on(vm).await;

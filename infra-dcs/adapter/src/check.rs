@@ -3,18 +3,11 @@
 
 pub mod create;
 
-use std::{
-    fmt, fs,
-    io::{self, BufRead, Write},
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{fmt, fs, path::PathBuf, sync::Arc};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use clap::{Args, ValueEnum};
+use clap::Args;
 use dcs_proto::{
     MachineError,
-    credentials::Credentials,
     v1::{GetSiteRequest, OpenSessionRequest},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -23,23 +16,18 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::{
-    service::{Service, datastores::almost_full, placement::site, rules::check_drs_enabled, share},
+    inventory,
+    output::{Output, print},
+    secret::Secret,
+    service::{Service, datastores::almost_full, placement::site, rules::check_drs_enabled, share, templates},
     session::{Session, Sessions},
-    vrm::{path_of, wire},
+    vrm::path_of,
 };
 
 /// Number of hosts that are connected to at the same time.
 const CONCURRENT_HOSTS: usize = 16;
 /// Tolerated difference between the clock of the site and that of the adapter.
 const CLOCK_LIMIT: SignedDuration = SignedDuration::from_secs(60);
-
-/// Format of the output of a command.
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Output {
-    Text,
-    /// As `kubectl basalt` reads it
-    Json,
-}
 
 /// Options of `check`.
 #[derive(Args)]
@@ -118,7 +106,7 @@ impl fmt::Display for Finding {
 
 /// Checks a site with the credentials of a Secret, and prints the findings. Returns the number of problems.
 pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String> {
-    let request = read_secret(&options.secret)?;
+    let request = Secret::read(&options.secret)?.session;
     let plan =
         if options.create { "Then a VM is created, started and deleted." } else { "Nothing is created or changed." };
     let is_text = options.output == Output::Text;
@@ -153,43 +141,6 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
         fs::write(path, profile + "\n").map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     }
     Ok(all.iter().filter(|finding| finding.severity == Severity::Problem).count())
-}
-
-/// Prints a line. The reader may have closed the output, but the check must still delete what it created.
-fn print(line: &impl fmt::Display) {
-    let _ = writeln!(io::stdout(), "{line}");
-}
-
-fn read_secret(path: &Path) -> Result<OpenSessionRequest, String> {
-    let text = if path.as_os_str() == "-" { read_document(io::stdin().lock()) } else { fs::read_to_string(path) };
-    let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    parse_secret(&text).map_err(|problem| format!("{}: {problem}", path.display()))
-}
-
-/// Reads until the end of the input, or of a first line that is a whole Secret in JSON. The input of `kubectl basalt`
-/// remains open, because not every API server forwards its end.
-fn read_document(mut input: impl BufRead) -> io::Result<String> {
-    let mut text = String::new();
-    input.read_line(&mut text)?;
-    if !serde_json::from_str::<Value>(&text).is_ok_and(|document| document["kind"] == "Secret") {
-        input.read_to_string(&mut text)?;
-    }
-    Ok(text)
-}
-
-/// Parses the first Secret of a manifest, or of the output of `kubectl get secret --output yaml`.
-pub(crate) fn parse_secret(text: &str) -> Result<OpenSessionRequest, String> {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|_| {
-        "is neither YAML nor JSON; use the output of `kubectl get secret NAME --output yaml`".to_owned()
-    })?;
-    let secret = documents.iter().find(|document| document["kind"] == "Secret").ok_or("contains no Secret")?;
-    let name = secret["metadata"]["name"].as_str().unwrap_or_default();
-    let value = |key: &str| match secret["stringData"][key].as_str() {
-        Some(text) => Some(text.as_bytes().to_vec()),
-        None => STANDARD.decode(secret["data"][key].as_str()?).ok(),
-    };
-    let credentials = Credentials::from_secret(name, value, String::new()).map_err(|error| error.to_string())?;
-    Ok(OpenSessionRequest::from(&credentials))
 }
 
 /// Returns the findings about a site. If the login fails, there are no others.
@@ -264,21 +215,22 @@ fn names(subject: &str, names: &[String], cure: &str) -> Finding {
     Finding::new(Severity::Ok, subject, names.join(", "))
 }
 
-async fn names_of_templates(session: &Session) -> Result<Vec<String>, MachineError> {
-    let path = format!("{}/vms", session.site_path);
-    let found: Vec<wire::NamedObject> = session.vrm.list(&path, &[("isTemplate", "true")], "vms").await?;
-    Ok(found.into_iter().map(|template| template.name).collect())
-}
-
+/// Lists the VM templates that can read a boot medium, and warns of the others.
 async fn templates(session: &Session) -> Result<Vec<Finding>, MachineError> {
-    let found = names_of_templates(session).await?;
-    Ok(vec![names("VM templates", &found, "import a node image and convert the VM to a template")])
+    let (mut usable, mut warnings) = (Vec::new(), Vec::new());
+    for template in inventory::templates(session).await? {
+        match templates::check_drive(&session.vrm.get(&path_of(&template.urn)?, &[]).await?) {
+            Ok(()) => usable.push(template.name),
+            Err(problem) => warnings.push(Finding::new(Severity::Warning, "VM templates", problem)),
+        }
+    }
+    let cure = "create one with a CD-ROM drive, for example with `basalt-dcs-adapter import`";
+    Ok([names("VM templates", &usable, cure)].into_iter().chain(warnings).collect())
 }
 
 async fn compute_clusters(session: &Session) -> Result<Vec<Finding>, MachineError> {
-    let listed: wire::UnpagedLists = session.vrm.get(&format!("{}/clusters", session.site_path), &[]).await?;
     let mut found = Vec::new();
-    for cluster in &listed.clusters {
+    for cluster in inventory::compute_clusters(session).await? {
         let detail: Value = session.vrm.get(&path_of(&cluster.urn)?, &[]).await?;
         let subject = format!("cluster {}", cluster.name);
         found.push(match check_drs_enabled(&detail) {
@@ -292,12 +244,8 @@ async fn compute_clusters(session: &Session) -> Result<Vec<Finding>, MachineErro
     Ok(found)
 }
 
-async fn list_datastores(session: &Session) -> Result<Vec<wire::Datastore>, MachineError> {
-    session.vrm.list(&format!("{}/datastores", session.site_path), &[], "datastores").await
-}
-
 async fn datastores(session: &Session) -> Result<Vec<Finding>, MachineError> {
-    let listed = list_datastores(session).await?;
+    let listed = inventory::datastores(session, &[]).await?;
     let mut found: Vec<Finding> = listed
         .iter()
         .map(|store| {
@@ -319,13 +267,7 @@ async fn datastores(session: &Session) -> Result<Vec<Finding>, MachineError> {
 }
 
 async fn port_groups(session: &Session) -> Result<Vec<Finding>, MachineError> {
-    let listed: wire::UnpagedLists = session.vrm.get(&format!("{}/dvswitchs", session.site_path), &[]).await?;
-    let mut found = Vec::new();
-    for switch in &listed.dv_switchs {
-        let path = format!("{}/portgroups", path_of(&switch.urn)?);
-        let groups: Vec<wire::NamedObject> = session.vrm.list(&path, &[], "portGroups").await?;
-        found.extend(groups.iter().map(|group| format!("{}/{}", switch.name, group.name)));
-    }
+    let found: Vec<_> = inventory::port_groups(session).await?.into_iter().map(|group| group.name).collect();
     Ok(vec![names("port groups", &found, "create a distributed switch with a port group for the nodes")])
 }
 
@@ -339,7 +281,7 @@ async fn boot_media(session: &Arc<Session>, upload_port: u16) -> Result<Vec<Find
 
 /// Connects to the upload port of each host.
 async fn hosts(session: &Arc<Session>, upload_port: u16) -> Result<Vec<Finding>, MachineError> {
-    let listed: Vec<wire::Host> = session.vrm.list(&format!("{}/hosts", session.site_path), &[], "hosts").await?;
+    let listed = inventory::hosts(session).await?;
     let mut found = Vec::new();
     for group in listed.chunks(CONCURRENT_HOSTS) {
         let mut connections = JoinSet::new();
@@ -367,28 +309,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_secret_from_manifest_and_from_kubectl() {
-        let manifest = "kind: ConfigMap\n---\nkind: Secret\nmetadata: {name: login}\nstringData:\n  \
-                        {endpoint: 'https://10.0.0.1:7443', authUser: capi, authKey: secret}\n";
-        let printed = r#"{"kind": "Secret", "metadata": {"name": "login"}, "data":
-            {"endpoint": "aHR0cHM6Ly8xMC4wLjAuMTo3NDQz", "authUser": "Y2FwaQ==", "authKey": "c2VjcmV0"}}"#;
-        for text in [manifest, printed] {
-            let request = parse_secret(text).unwrap();
-            let read = (request.endpoint.as_str(), request.user.as_str(), request.key.as_str());
-            assert_eq!(read, ("https://10.0.0.1:7443", "capi", "secret"));
-        }
-    }
-
-    #[test]
-    fn does_not_wait_for_the_end_of_the_input_after_a_whole_secret() {
-        let line = "{\"kind\": \"Secret\"}\n";
-        assert_eq!(read_document(format!("{line}rest").as_bytes()).unwrap(), line);
-        for text in ["{\n\"kind\": \"Secret\"}\n", "kind: Secret\nstringData: {}\n"] {
-            assert_eq!(read_document(text.as_bytes()).unwrap(), text);
-        }
-    }
-
-    #[test]
     fn warns_of_a_wrong_clock() {
         let now = Timestamp::UNIX_EPOCH;
         let found = |seconds| clock(Some(now + SignedDuration::from_secs(seconds)), now);
@@ -398,17 +318,5 @@ mod tests {
         );
         assert!(found(-300).message.starts_with("is 300 s behind"));
         assert_eq!(clock(None, now).severity, Severity::Warning);
-    }
-
-    #[test]
-    fn names_what_is_wrong_with_a_secret() {
-        for (text, expected) in [
-            ("{", "neither YAML nor JSON"),
-            ("kind: ConfigMap", "contains no Secret"),
-            ("kind: Secret\nmetadata: {name: login}\nstringData: {endpoint: 'https://a'}", "have the key authUser"),
-        ] {
-            let error = parse_secret(text).unwrap_err();
-            assert!(error.contains(expected), "{error}");
-        }
     }
 }

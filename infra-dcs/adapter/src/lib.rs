@@ -4,10 +4,14 @@
 pub mod check;
 pub mod datastore_ranking;
 pub mod fault;
+pub mod import;
+mod inventory;
 pub mod iso;
 pub mod metrics;
 pub mod orphans;
+mod output;
 pub mod profile;
+pub mod secret;
 pub mod server;
 pub mod service;
 pub mod session;

@@ -14,7 +14,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::{
-    check::{self, Output},
+    inventory,
+    output::Output,
+    secret::Secret,
     service::{files::Files, machines, volumes},
     session::{Session, Sessions},
     vrm::{path_of, wire},
@@ -78,7 +80,7 @@ impl Report {
 /// Compares a site with the objects on standard input, and prints the findings. Returns their number.
 pub async fn run(options: &Options, sessions: &Sessions) -> Result<usize, String> {
     let documents = parse(io::stdin().lock())?;
-    let request = check::parse_secret(&find(&documents, "Secret")?.to_string())?;
+    let request = Secret::parse(&find(&documents, "Secret")?.to_string())?.session;
     let objects = Objects::from_documents(&documents)?;
     let is_text = options.output == Output::Text;
     if is_text {
@@ -285,8 +287,7 @@ async fn compare_media(
     marked: &MarkedVms,
     report: &mut Report,
 ) -> Result<(), MachineError> {
-    let path = format!("{}/datastores", session.site_path);
-    let datastores: Vec<wire::Datastore> = session.vrm.list(&path, &[], "datastores").await?;
+    let datastores = inventory::datastores(session, &[]).await?;
     for datastore in datastores.iter().filter(|datastore| datastore.status == "NORMAL") {
         let Some(files) = Files::on(session, &datastore.urn)?.list().await? else {
             report.not_compared.push(format!("files on datastore {}, which the site does not list", datastore.name));

@@ -17,7 +17,7 @@ use tokio_stream::{StreamExt, wrappers::UnixListenerStream};
 use tonic::transport::{Endpoint, Server};
 
 use crate::{
-    check,
+    check, import,
     metrics::MetricsEndpoint,
     orphans,
     service::Service,
@@ -53,6 +53,22 @@ enum Command {
     Check {
         #[command(flatten)]
         options: check::Options,
+        #[command(flatten)]
+        client: Client,
+    },
+    /// Create a VM template from an OVF package on an NFS or CIFS share
+    ///
+    /// Copy the descriptor (.ovf), its disk (.vhd) and its checksums (.mf) to a share that the hosts of the site can read. The site reads them from there; this command needs no access to the share. Example:
+    ///
+    ///   kubectl get secret dcs-login --output yaml | basalt-dcs-adapter import 10.0.0.5:/export/basalt-node-v1.36.8.ovf --datastore ds-1 --port-group dvs/nodes
+    ///
+    /// For a CIFS share, the Secret has the user in the key imageShareUser and the password in imageShareKey. For files in its mediaShare, mediaShareUser and mediaShareKey are the default.
+    ///
+    /// The template is never started. The command can be repeated: it waits for an import that has begun, and does not change a template that exists. `check` lists the names for the flags, and `check --create` tests the template.
+    #[command(verbatim_doc_comment)]
+    Import {
+        #[command(flatten)]
+        options: import::Options,
         #[command(flatten)]
         client: Client,
     },
@@ -147,7 +163,7 @@ pub enum Error {
     /// Serving failed.
     #[error("serving failed: {0}")]
     Transport(#[from] tonic::transport::Error),
-    /// The input of a command is invalid.
+    /// A command failed, or its input is invalid.
     #[error("{0}")]
     Input(String),
     /// Objects at the site have no object in Kubernetes.
@@ -174,6 +190,7 @@ pub async fn run(cli: Cli) -> Result<(), Error> {
                 problems => Err(Error::Site(problems)),
             }
         }
+        Command::Import { options, client } => import::run(&options, &client.sessions()?).await.map_err(Error::Input),
         Command::Orphans { options, client } => {
             match orphans::run(&options, &client.sessions()?).await.map_err(Error::Input)? {
                 0 => Ok(()),

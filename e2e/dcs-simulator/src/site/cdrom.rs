@@ -8,6 +8,7 @@ use super::{
     Effect, Result, Site, VmStatus, codes,
     files::File,
     policy::Release,
+    shares,
     tasks::{Accepted, Work},
 };
 
@@ -52,8 +53,7 @@ impl Medium {
         if path.is_empty() || path.len() > 256 {
             return Err(codes::CD_PATH.because("devicePath must have 1…256 characters"));
         }
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/_-. ".contains(letter);
-        if protocol == "cifs" && !(path.starts_with("//") && path.chars().all(is_plain)) {
+        if protocol == "cifs" && !(path.starts_with("//") && shares::is_plain(path)) {
             return Err(codes::CD_PATH.because(path));
         }
         Ok(Self { path: path.to_owned(), protocol, login: Default::default(), since: now, done: true })
@@ -69,15 +69,7 @@ impl Medium {
 impl Site {
     /// Returns the file of a medium on a share, as a host finds it.
     fn shared_file(&self, medium: &Medium) -> Result<PathBuf> {
-        let is_cifs = medium.protocol == "cifs";
-        let mut shares = self.shares.iter().filter(|share| share.address.starts_with("//") == is_cifs);
-        let found =
-            shares.find_map(|share| Some((share, medium.path.strip_prefix(&share.address)?.strip_prefix('/')?)));
-        let (share, name) = found.ok_or(codes::CD_SHARE_UNREACHABLE)?;
-        if is_cifs && medium.login != (share.user.clone(), share.password.clone()) {
-            return codes::CD_NO_ACCESS.refuse();
-        }
-        let file = share.directory.join(name);
+        let file = self.file_on_share(&medium.path, medium.protocol == "cifs", &medium.login)?;
         if file.is_file() { Ok(file) } else { Err(codes::CD_ISO_MISSING.because(&*medium.path)) }
     }
 

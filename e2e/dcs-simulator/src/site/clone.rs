@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    Attachment, Bus, Effect, Entity, Nic, Result, Site, Vm, VmStatus, Volume, VolumeStatus,
+    Attachment, Bus, Effect, Entity, Firmware, Nic, Result, Site, Vm, VmStatus, Volume, VolumeStatus,
     cdrom::{self, Medium},
     codes, customization,
     policy::Release,
@@ -44,11 +44,19 @@ pub struct CloneRequest {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct ConfigRequest {
-    cpu: Option<CpuRequest>,
-    memory: Option<MemoryRequest>,
-    disks: Option<Vec<DiskRequest>>,
-    nics: Option<Vec<NicRequest>>,
+pub(super) struct ConfigRequest {
+    pub cpu: Option<CpuRequest>,
+    pub memory: Option<MemoryRequest>,
+    pub disks: Option<Vec<DiskRequest>>,
+    pub nics: Option<Vec<NicRequest>>,
+    pub properties: PropertiesRequest,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct PropertiesRequest {
+    /// Only imports set it. Clones have that of their original.
+    pub boot_firmware: Option<Firmware>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -64,7 +72,7 @@ pub(super) struct MemoryRequest {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct DiskRequest {
+pub(super) struct DiskRequest {
     sequence_num: u32,
     pci_type: Option<String>,
     #[serde(rename = "quantityGB", alias = "quantityGb")]
@@ -81,7 +89,7 @@ struct DiskRequest {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct NicRequest {
+pub(super) struct NicRequest {
     name: Option<String>,
     port_group_urn: Option<String>,
     sequence_num: Option<u32>,
@@ -122,8 +130,7 @@ impl Site {
         }
 
         let templates = (original.is_template, request.is_template == Some(true));
-        let nics = nics.into_iter().map(|nic| self.new_nic(nic)).collect();
-        let id = self.add_vm(Vm {
+        let vm = Vm {
             uuid,
             name: name.clone(),
             description: request.description.unwrap_or_default(),
@@ -144,13 +151,22 @@ impl Site {
             customization,
             created: now,
             ..Vm::default()
-        });
+        };
+        let id = self.add_with_devices(vm, disks);
+        let boot = request.auto_boot.unwrap_or(true) && !templates.1;
+        Ok(self.accept(now, user, Work::Deploy { vm: id, source, boot, templates }, Entity::Vm(id), name))
+    }
+
+    /// Adds a VM with its planned NICs and disks. Returns its ID.
+    pub(super) fn add_with_devices(&mut self, mut vm: Vm, disks: Vec<(Volume, Attachment)>) -> u64 {
+        vm.nics = vm.nics.into_iter().map(|nic| self.new_nic(nic)).collect();
+        let name = vm.name.clone();
+        let id = self.add_vm(vm);
         for (disk, at) in disks {
             let name = if disk.id == 0 { format!("{name}-{:04}", at.sequence) } else { disk.name };
             self.add_volume(Volume { name, attachment: Some(Attachment { vm: id, ..at }), ..disk });
         }
-        let boot = request.auto_boot.unwrap_or(true) && !templates.1;
-        Ok(self.accept(now, user, Work::Deploy { vm: id, source, boot, templates }, Entity::Vm(id), name))
+        id
     }
 
     /// Returns a copy of the VM or VM template that is cloned. Several clones of it can be created at the same time.
@@ -165,7 +181,12 @@ impl Site {
     }
 
     /// Returns the compute cluster of a clone, and its host if it is bound to one.
-    fn clone_location(&self, urn: Option<&str>, original: &Vm, binds_host: bool) -> Result<(u64, Option<u64>)> {
+    pub(super) fn clone_location(
+        &self,
+        urn: Option<&str>,
+        original: &Vm,
+        binds_host: bool,
+    ) -> Result<(u64, Option<u64>)> {
         match urn.map(|urn| self.parse(urn)) {
             None | Some(Some(Entity::Cluster(_))) if binds_host => {
                 Err(codes::BAD_LOCATION.because("isBindingHost requires a host as location"))
@@ -204,7 +225,11 @@ impl Site {
     }
 
     /// Determines the disks of a clone. Without `requested`, they are copies of the original's. New ones have no ID.
-    fn plan_disks(&self, original: &Vm, requested: Option<&[DiskRequest]>) -> Result<Vec<(Volume, Attachment)>> {
+    pub(super) fn plan_disks(
+        &self,
+        original: &Vm,
+        requested: Option<&[DiskRequest]>,
+    ) -> Result<Vec<(Volume, Attachment)>> {
         let originals = self.disks_of(original.id);
         let Some(requested) = requested else {
             let copy = |volume: &Volume| Volume {
@@ -277,7 +302,7 @@ impl Site {
     }
 
     /// Checks that the datastores have enough space, and that one host is connected to all of them.
-    fn check_space(&self, cluster: u64, disks: &[(Volume, Attachment)]) -> Result<()> {
+    pub(super) fn check_space(&self, cluster: u64, disks: &[(Volume, Attachment)]) -> Result<()> {
         let mut required: BTreeMap<u64, u64> = BTreeMap::new();
         for (volume, _) in disks {
             let gb = if volume.id == 0 { space_gb(volume.size_gb, volume.thin) } else { 0 };
@@ -298,7 +323,7 @@ impl Site {
     }
 
     /// Determines the NICs of a clone. Without `requested`, they are those of the original.
-    fn plan_nics(&self, source: &Vm, requested: Option<&[NicRequest]>) -> Result<Vec<Nic>> {
+    pub(super) fn plan_nics(&self, source: &Vm, requested: Option<&[NicRequest]>) -> Result<Vec<Nic>> {
         let Some(requested) = requested else { return Ok(source.nics.clone()) };
         if requested.len() > 12 {
             return Err(codes::BAD_NICS.because("at most 12 NICs"));

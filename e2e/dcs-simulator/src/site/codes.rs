@@ -132,10 +132,15 @@ codes! {
     RULE_INDEX_MISSING = 10_300_135 "The index of the rule is missing.";
     RULE_TOO_MANY_VMS = 10_300_136 "There are too many VMs in the rule.";
     TOO_MANY_RULES = 10_300_137 "There are too many rules in the cluster.";
+    SHARE_UNREACHABLE = 10_300_143 "The host cannot connect to the shared directory.";
+    IMAGE_DIFFERS = 10_300_145 "The disk image does not match its descriptor.";
+    DISK_SIZE = 10_300_146 "The size of a disk is invalid.";
     UNFINISHED_TASK = 10_300_162 "The operation conflicts with an unfinished task.";
     SYSTEM_DISK = 10_300_165 "The system disk cannot be detached.";
     TEMPLATE_CLONING_START = 10_300_169 "The VM template is being cloned and cannot be started.";
     TEMPLATE_CLONING_ATTACH = 10_300_170 "The VM template is being cloned; disks cannot be attached.";
+    IMAGE_FORMAT = 10_300_232 "The format of the image is not supported.";
+    BAD_OVF = 10_300_233 "The content of the OVF file is invalid.";
     DRS_OFF = 10_300_240 "Computing resource scheduling is off in the cluster.";
     RULE_CONFLICT = 10_300_246 "The rule conflicts with another one.";
     STOP_FIRST = 10_300_320 "The VM must be stopped first.";
@@ -159,6 +164,8 @@ codes! {
     FOLDER_NOT_FOUND = 10_300_621 "The folder does not exist.";
     FOLDER_TYPE = 10_300_626 "The type of the folder is wrong.";
     BAD_URN = 10_300_624 "The URN is invalid.";
+    CHECKSUM = 10_300_815 "The integrity check failed.";
+    NO_TEMPLATE_FILE = 10_300_924 "A file of the template does not exist.";
     CD_PATH = 10_301_035 "The path of the CD-ROM is invalid.";
     NO_HOST_FOR_RULES = 10_321_049 "No host fits the scheduling rules.";
 

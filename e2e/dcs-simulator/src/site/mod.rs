@@ -6,7 +6,7 @@
 //! All calls share one lock. Calls that are made for each machine therefore use indexes, and lists render one page
 //! only.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,9 @@ pub(crate) mod codes;
 pub(crate) mod deletion;
 pub(crate) mod drs;
 pub(crate) mod files;
+pub(crate) mod import;
 pub mod inventory;
+pub(crate) mod ovf;
 pub(crate) mod policy;
 pub(crate) mod power;
 pub mod sessions;
@@ -29,6 +31,7 @@ mod folders;
 mod invariants;
 mod model;
 mod placement;
+mod shares;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -99,6 +102,8 @@ pub(crate) enum Effect {
     RemoveDisk { volume: u64 },
     /// Removes an uploaded file.
     RemoveFile { file: u64 },
+    /// Reads the files of an import, and calls [`Site::package_verified`].
+    VerifyPackage { task: u64, descriptor: PathBuf },
     /// Powers a guest on, and calls [`Site::powered_on`].
     PowerOn { task: u64, vm: u64 },
     /// Powers a guest off, and calls [`Site::powered_off`]. With `safe`, the guest shuts down.

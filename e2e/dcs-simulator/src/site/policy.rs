@@ -78,7 +78,7 @@ impl Default for Policy {
 pub struct Latency {
     /// Factor for all durations. With 0, tasks end immediately.
     pub scale: f64,
-    /// Cloning of a VM.
+    /// Cloning or import of a VM.
     pub deploy_ms: u64,
     /// Power-on or power-off, without the time that the guest needs.
     pub power_ms: u64,

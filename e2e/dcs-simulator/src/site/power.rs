@@ -120,6 +120,7 @@ impl Site {
         let Some(work) = self.tasks.get(&id).map(|task| task.work.clone()) else { return };
         match work {
             Work::Deploy { vm, boot, .. } => self.deployed(now, id, vm, boot),
+            Work::Import { descriptor, .. } => self.wait_for_guest(id, Effect::VerifyPackage { task: id, descriptor }),
             Work::Start { vm, deployed } => self.place_and_start(now, id, vm, deployed),
             Work::Stop { vm, safe } | Work::Reboot { vm, safe } => {
                 self.wait_for_guest(id, Effect::PowerOff { task: id, vm, safe });
@@ -152,7 +153,7 @@ impl Site {
     pub(super) fn fail_task(&mut self, now: u64, id: u64, code: Code, vanish: bool) {
         let Some(work) = self.tasks.get(&id).map(|task| task.work.clone()) else { return };
         match work {
-            Work::Deploy { vm, .. } => self.deploy_failed(vm, vanish),
+            Work::Deploy { vm, .. } | Work::Import { vm, .. } => self.deploy_failed(vm, vanish),
             Work::Start { vm, deployed } => {
                 self.set_stopped(vm);
                 if deployed {

@@ -1,5 +1,7 @@
 //! Tasks, and the faults that tests inject into them.
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Code, Entity, Result, Site, codes};
@@ -26,6 +28,8 @@ pub enum Work {
     /// Clones a VM or VM template, and starts the new VM if `boot` is true. `templates` are true for VM templates: the
     /// source and the new one.
     Deploy { vm: u64, source: u64, boot: bool, templates: (bool, bool) },
+    /// Imports a VM or VM template from the file of a descriptor, and starts the VM if `boot` is true.
+    Import { vm: u64, descriptor: PathBuf, boot: bool, is_template: bool },
     /// Starts a VM. With `deployed`, this is the second part of a deployment, which succeeds even if the start fails.
     Start { vm: u64, deployed: bool },
     /// Stops a VM. With `safe`, its guest shuts down.
@@ -68,6 +72,8 @@ impl Work {
             Self::Deploy { templates: (false, false), .. } => "CloneVM",
             Self::Deploy { templates: (true, true), .. } => "CloneTemplate",
             Self::Deploy { templates: (false, true), .. } => "CreateTemplateFromVM",
+            Self::Import { is_template: true, .. } => "ImportTemplate",
+            Self::Import { is_template: false, .. } => "ImportVM",
             Self::Start { .. } => "StartVM",
             Self::Stop { .. } => "StopVM",
             Self::Reboot { .. } => "RebootVM",
@@ -89,6 +95,7 @@ impl Work {
     pub fn vm(&self) -> Option<u64> {
         match self {
             Self::Deploy { vm, .. }
+            | Self::Import { vm, .. }
             | Self::Start { vm, .. }
             | Self::Stop { vm, .. }
             | Self::Reboot { vm, .. }
@@ -178,7 +185,7 @@ pub struct Task {
     pub finished: Option<u64>,
     #[serde(default)]
     pub cancelled: bool,
-    /// Whether the engine changes the power of the guest.
+    /// Whether the engine changes the power of the guest, or reads the files of an import.
     pub waits_for_guest: bool,
     #[serde(rename = "trouble")]
     pub faults: Vec<FaultKind>,
@@ -285,7 +292,7 @@ impl Site {
     /// Returns a random duration of up to a quarter more or less than configured.
     fn duration(&mut self, work: &Work, faults: &[FaultKind]) -> u64 {
         let base = match work {
-            Work::Deploy { .. } => self.latency.deploy_ms,
+            Work::Deploy { .. } | Work::Import { .. } => self.latency.deploy_ms,
             Work::Start { .. }
             | Work::Stop { .. }
             | Work::Reboot { .. }

@@ -24,6 +24,7 @@ mod auth;
 mod clusters;
 mod folders;
 mod hosts;
+mod import;
 mod middleware;
 mod network;
 mod query;
@@ -46,6 +47,7 @@ pub fn router(engine: Arc<Engine>, upload_address: String) -> Router {
         .merge(clusters::routes())
         .merge(folders::routes())
         .merge(hosts::routes())
+        .merge(import::routes())
         .merge(network::routes())
         .merge(storage::routes(upload_address))
         .merge(tasks::routes())

@@ -16,13 +16,16 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 
+pub fn sessions() -> Sessions {
+    Sessions::new(String::new(), false, Rate::per_second(NonZeroU32::new(100).unwrap()))
+}
+
 /// Runs a check, which must leave nothing at the site.
 async fn run(client: &Client, settings: OpenSessionRequest) -> (Vec<Finding>, Option<Profile>) {
     let directory = client.data_dir().join("share");
     fs::create_dir_all(&directory).unwrap();
     let volumes = client.control(Method::GET, "/volumes", Value::Null).await;
-    let sessions = Sessions::new(String::new(), false, Rate::per_second(NonZeroU32::new(100).unwrap()));
-    let service = Service::new(sessions.with_media_directory(directory.clone()));
+    let service = Service::new(sessions().with_media_directory(directory.clone()));
     let request = OpenSessionRequest {
         endpoint: format!("https://{}", client.simulator().address),
         user: "basalt".into(),

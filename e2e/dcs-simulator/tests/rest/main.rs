@@ -6,6 +6,7 @@ mod calls;
 mod check;
 mod client;
 mod faults;
+mod import;
 mod inventory;
 mod page;
 mod state;

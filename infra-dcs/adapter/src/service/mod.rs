@@ -8,7 +8,8 @@ mod media;
 pub(crate) mod placement;
 pub(crate) mod rules;
 pub(crate) mod share;
-mod tasks;
+pub(crate) mod tasks;
+pub(crate) mod templates;
 pub(crate) mod volumes;
 
 use std::{pin::Pin, sync::Arc};

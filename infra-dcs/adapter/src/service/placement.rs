@@ -9,7 +9,7 @@ use dcs_proto::{
     },
 };
 
-use super::datastores;
+use super::{datastores, templates};
 use crate::{
     session::Session,
     vrm::{path_of, wire},
@@ -70,6 +70,9 @@ pub(super) async fn resolve(session: &Session, request: ResolvePlacementRequest)
     match template_of(session, &template.name, &template.urn).await? {
         Ok(vm) => {
             home = vm.cluster_urn.clone().unwrap_or_default();
+            if let Err(problem) = templates::check_drive(&session.vrm.get_cached(&path_of(&vm.urn)?, &[]).await?) {
+                placement.unresolved.push(missing("VM template", &vm.name, Reason::Unsupported, problem));
+            }
             placement.template = Some(describe(vm));
         }
         Err(unresolved) => placement.unresolved.push(unresolved),

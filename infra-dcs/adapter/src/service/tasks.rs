@@ -33,7 +33,7 @@ pub(super) fn done(entity_urn: impl Into<String>) -> Task {
 }
 
 /// Returns the task that a call started, and follows it.
-pub(super) fn started(session: &Session, answer: &wire::TaskResponse, entity_urn: &str) -> Task {
+pub(crate) fn started(session: &Session, answer: &wire::TaskResponse, entity_urn: &str) -> Task {
     let path = answer.task_uri.clone().or_else(|| crate::vrm::path_of(answer.task_urn.as_deref()?).ok());
     let entity_urn = answer.urn.clone().unwrap_or_else(|| entity_urn.to_owned());
     match path {
@@ -73,7 +73,8 @@ fn record(session: &Session, task: &Task) {
     }
 }
 
-async fn read(session: &Session, path: &str) -> Result<Task, MachineError> {
+/// Reads the current state of a task.
+pub(crate) async fn read(session: &Session, path: &str) -> Result<Task, MachineError> {
     match session.vrm.get::<wire::Task>(path, &[]).await {
         Ok(task) => Ok(translate(path, &task)),
         // The site drops old tasks. Such a task may have succeeded or failed.
@@ -106,6 +107,11 @@ fn translate(path: &str, task: &wire::Task) -> Task {
         state: state.into(),
         failure,
     }
+}
+
+/// Converts the failure of a task.
+pub(crate) fn error_of(failure: &Failure) -> MachineError {
+    MachineError::new(failure.reason(), &failure.message).with_code(&failure.code)
 }
 
 /// Streams the tasks of a session as they end, until the reader disconnects or the process stops. Sends no requests to
@@ -192,7 +198,7 @@ fn urn_of(path: &str) -> String {
 }
 
 /// Returns the running task of an entity, if there is one.
-pub(super) async fn find_running_task(session: &Session, entity_urn: &str) -> Result<Option<Task>, MachineError> {
+pub(crate) async fn find_running_task(session: &Session, entity_urn: &str) -> Result<Option<Task>, MachineError> {
     let path = format!("{}/tasks", session.site_path);
     for status in ["running", "waiting"] {
         let query = [("status", status), ("scope", entity_urn)];

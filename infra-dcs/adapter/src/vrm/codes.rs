@@ -60,6 +60,11 @@ pub const FILE_EXISTS: &[&str] = &["10300381"];
 pub const PROTOCOL_REFUSED: &[&str] = &["10300343"];
 /// The call requires another power state.
 pub const WRONG_POWER: &[&str] = &["10300015", "10300331"];
+/// The files of an import are missing or invalid.
+const BAD_PACKAGE: &[&str] =
+    &["10300144", "10300145", "10300146", "10300232", "10300233", "10300812", "10300815", "10300924"];
+/// The hosts cannot read a share. The first code is that of imports, the others also occur for boot media.
+const SHARE_REFUSED: &[&str] = &["10300143", "10800108", "10800109"];
 /// The password has expired or must be changed.
 const STALE: &[&str] = &["10100108", "10100109"];
 
@@ -108,6 +113,14 @@ pub fn code(error: &MachineError) -> &str {
 /// Whether an error has one of these error codes.
 pub fn is(error: &MachineError, codes: &[&str]) -> bool {
     codes.contains(&code(error))
+}
+
+/// Returns what a user can do if the site refuses the files or the share of an import.
+pub fn cure_of_import(error: &MachineError) -> Option<&'static str> {
+    if is(error, SHARE_REFUSED) {
+        return table::action(SHARE_REFUSED[0]);
+    }
+    table::action(code(error)).filter(|_| is(error, BAD_PACKAGE))
 }
 
 /// Whether the token has expired. The call had no effect, and succeeds after a new login.

@@ -50,6 +50,7 @@ pub const REPORTED: &[(&str, &[&str])] = &[
             "SwitchNotFound",
             "SystemDiskTooSmall",
             "VMTemplateNotFound",
+            "VMTemplateWithoutCDROM",
         ],
     ),
     (

@@ -176,6 +176,7 @@ pub fn to_placement(
             Some((_, v1::Reason::Ambiguous)) => "AmbiguousName",
             Some((_, v1::Reason::Capacity)) => "InsufficientCapacity",
             Some(("datastore" | "datastore cluster", v1::Reason::Invalid)) => "DiskNotSupported",
+            Some(("VM template", v1::Reason::Unsupported)) => "VMTemplateWithoutCDROM",
             Some(("VM template", _)) => "VMTemplateNotFound",
             Some(("compute cluster", _)) => "ComputeClusterNotFound",
             Some(("folder", _)) => "FolderNotFound",

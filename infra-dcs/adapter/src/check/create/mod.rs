@@ -18,10 +18,11 @@ use tokio::{
 use tokio_stream::StreamExt;
 use tonic::{Request, Response, Status};
 
-use super::{Finding, Severity, TrialOptions, names_of_templates};
+use super::{Finding, Severity, TrialOptions};
 use crate::{
+    inventory,
     profile::{Feature, Profile},
-    service::Service,
+    service::{Service, tasks},
 };
 
 /// Name of the VM, and UID of its owner. A check finds by them what a killed one has left.
@@ -143,14 +144,8 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         self.session.clone_from(&session);
         let request = v1::WatchTasksRequest { session: session.clone() };
         self.ends = seen(self.service.watch_tasks(Request::new(request)).await)?;
-        let name = match (&options.template, names_of_templates(&site).await?.as_slice()) {
-            (Some(name), _) => name.clone(),
-            (None, [name]) => name.clone(),
-            (None, names) => {
-                let message = format!("select one with --template: {}", names.join(", "));
-                return Err(MachineError::new(Reason::Ambiguous, message));
-            }
-        };
+        let templates = inventory::templates(&site).await?;
+        let name = inventory::select("--template", options.template.as_deref(), templates, |found| &found.name)?.name;
         let mut wanted = v1::ResolvePlacementRequest {
             session: session.clone(),
             template: Some(v1::Reference { name, urn: String::new() }),
@@ -219,7 +214,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             }
         }
         match &task.failure {
-            Some(failure) => Err(MachineError::new(failure.reason(), &failure.message).with_code(&failure.code)),
+            Some(failure) => Err(tasks::error_of(failure)),
             None => Ok(task),
         }
     }

@@ -9,7 +9,7 @@ use dcs_proto::{
 use tonic::Request;
 
 use super::{Finding, MEDIA, Trial, VOLUMES, datastore, owner, seen};
-use crate::{check::list_datastores, profile::Feature};
+use crate::{inventory, profile::Feature};
 
 impl<R: FnMut(Finding)> Trial<'_, R> {
     /// Creates and starts the VM, in the order of the controller.
@@ -96,7 +96,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
     /// Returns the name of another datastore that takes an upload.
     async fn find_datastore_for_media(&mut self, refused: &str) -> Result<Option<String>, MachineError> {
         let session = self.service.sessions.get(&self.session)?;
-        let all = list_datastores(&session).await?;
+        let all = inventory::datastores(&session, &[]).await?;
         for store in all.into_iter().filter(|store| store.urn != refused && store.status == "NORMAL") {
             let stored = self.put_medium(&store.urn).await;
             if !stored.as_ref().is_err_and(|error| error.is_about(UPLOAD_DATASTORE)) {

@@ -173,6 +173,22 @@ const TABLE: &[(Reaction, Reason, &[Row])] = &[
         (&["10300068", "10300624"], "The site does not accept a URN.", "Correct the URNs in `vmConfig` or the pool."),
         (&["10300125", "10300126", "10300127", "10300135"], "The scheduling rule is invalid.", REPORT),
         (&["10300131"], "The template cannot be cloned to a datastore of this type.", "Select another datastore."),
+        (&["10300143"],
+         "The hosts cannot read the share of an import.",
+         "Check the address, that the hosts may access the share, and `imageShareUser` and `imageShareKey` for CIFS."),
+        (&["10300144", "10300233"],
+         "The descriptor of an import is invalid.", "Use the `.ovf` file as it was built, and copy it again."),
+        (&["10300145", "10300146"],
+         "The size of a disk is invalid, or differs from its descriptor.",
+         "Copy the descriptor and the disks of the same build to the share again."),
+        (&["10300232"],
+         "The site does not support the format of an imported disk.",
+         "Use a descriptor whose disks are VHD files, as `qemu-img convert -O vpc` writes them."),
+        (&["10300812", "10300815"],
+         "The checksums of an import cannot be read, or are wrong.",
+         "Copy the descriptor, the disks and the `.mf` file of the same build to the share again."),
+        (&["10300924"],
+         "A file of an import does not exist.", "Check the path, and that the disks are beside the descriptor."),
         (&["10300342", "10300345"], "The host name is invalid.", CUSTOMIZATION),
         (&["10300349", "10300350", "10300351", "10300352"],
          "An IP address, mask, gateway or DNS server is invalid.", CUSTOMIZATION),
@@ -263,6 +279,12 @@ const TABLE: &[(Reaction, Reason, &[Row])] = &[
 pub(super) fn reason(code: &str) -> Option<Reason> {
     let has_code = |rows: &&[Row]| rows.iter().any(|(codes, ..)| codes.contains(&code));
     TABLE.iter().find(|(_, _, rows)| has_code(rows)).map(|(_, reason, _)| *reason)
+}
+
+/// Returns what a user can do about an error code.
+pub(super) fn action(code: &str) -> Option<&'static str> {
+    let mut rows = TABLE.iter().flat_map(|(_, _, rows)| *rows);
+    rows.find(|(codes, ..)| codes.contains(&code)).map(|(_, _, action)| *action)
 }
 
 /// Returns the page of the documentation, in Markdown.

@@ -46,13 +46,14 @@ fn builds_requests_from_spec() {
     assert_eq!(wanted.boot_media_path, "m.iso", "the site attaches the medium when it creates the VM, if it can");
 }
 
-#[test]
-fn reports_disk_that_datastore_does_not_support() {
-    let (kind, reason) = ("datastore".to_owned(), Reason::Invalid.into());
-    let unresolved = vec![v1::Unresolved { kind, reason, ..Default::default() }];
+#[rstest]
+#[case("datastore", Reason::Invalid, "DiskNotSupported")]
+#[case("VM template", Reason::Unsupported, "VMTemplateWithoutCDROM")]
+fn reports_objects_that_cannot_be_used(#[case] kind: &str, #[case] reason: Reason, #[case] expected: &str) {
+    let unresolved = vec![v1::Unresolved { kind: kind.into(), reason: reason.into(), ..Default::default() }];
     let found = v1::Placement { unresolved, ..Default::default() };
     let refusal = request::to_placement(&Fixture::new().machine.spec, None, &found).unwrap_err();
-    assert_eq!(refusal.0, "DiskNotSupported");
+    assert_eq!(refusal.0, expected);
 }
 
 #[rstest]

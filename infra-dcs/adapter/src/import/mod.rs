@@ -1,0 +1,261 @@
+//! `basalt-dcs-adapter import`: creates a VM template from an OVF package on a share.
+//!
+//! The description of the template names its URL. A repeated command finds the template by it, and waits for its task
+//! instead of importing it again.
+
+mod request;
+mod source;
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::{Args, ValueEnum};
+use dcs_proto::{
+    MachineError,
+    error::Reason,
+    v1::{Task, TaskState},
+};
+use reqwest::Method;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use self::source::Source;
+use crate::{
+    output::{Output, print},
+    secret::Secret,
+    service::{tasks, templates},
+    session::{Session, Sessions},
+    vrm::{codes, path_of, wire},
+};
+
+/// Timeout of a task. The hosts copy the whole disk.
+const TASK_LIMIT: Duration = Duration::from_secs(4 * 3600);
+/// Minimum and maximum interval between two reads of a task.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
+/// Maximum length of a name at the site.
+const MAX_NAME: usize = 256;
+
+/// Options of `import`.
+#[derive(Args)]
+pub struct Options {
+    /// The descriptor, as the hosts of the site reach it: `HOST:/DIRECTORY/NAME.ovf` for NFS, `//HOST/SHARE/NAME.ovf`
+    /// for CIFS. Its disks must be beside it
+    #[arg(value_name = "URL")]
+    url: String,
+    /// File with the credentials Secret in YAML or JSON, or `-` for standard input
+    #[arg(value_name = "SECRET", default_value = "-")]
+    secret: PathBuf,
+    /// Name of the VM template, for vmTemplateName [default: that of the descriptor's file, without .ovf]
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Compute cluster of the VM template [default: the only one]
+    #[arg(long, value_name = "NAME")]
+    compute_cluster: Option<String>,
+    /// Datastore for the disks of the VM template [default: the only one of the compute cluster]
+    #[arg(long, value_name = "NAME")]
+    datastore: Option<String>,
+    /// Port group of the VM template's NICs. Machines keep it unless they name another [default: the only one]
+    #[arg(long, value_name = "SWITCH/NAME")]
+    port_group: Option<String>,
+    /// Firmware with which VMs of the template boot [default: what the site reads from the descriptor, usually bios]
+    #[arg(long, value_enum, ignore_case = true)]
+    firmware: Option<Firmware>,
+    /// Operating system of the guest, by its name at the site. It determines whether disks can be added to running VMs
+    #[arg(long, value_name = "NAME", default_value = "Other Linux(64 bit)")]
+    os_version: String,
+    /// Format of the output
+    #[arg(short, long, value_enum, default_value = "text")]
+    output: Output,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Firmware {
+    Bios,
+    Uefi,
+}
+
+impl Firmware {
+    /// Returns the value of `bootFirmware`.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Bios => "BIOS",
+            Self::Uefi => "UEFI",
+        }
+    }
+}
+
+/// Result of an import.
+#[derive(Debug, Serialize)]
+pub struct Template {
+    /// Name of the VM template.
+    pub name: String,
+    /// URN of the VM template.
+    pub urn: String,
+    /// `BIOS` or `UEFI`, if the site reports it.
+    pub firmware: Option<String>,
+    /// False if an earlier command had imported it.
+    pub imported: bool,
+}
+
+/// Imports a VM template with the credentials of a Secret, and prints the progress and the result.
+pub async fn run(options: &Options, sessions: &Sessions) -> Result<(), String> {
+    let secret = Secret::read(&options.secret)?;
+    if options.output == Output::Json {
+        print(&json!(import(options, &secret, sessions, |_| {}).await?));
+        return Ok(());
+    }
+    let Template { name, urn, imported, .. } = import(options, &secret, sessions, |line| print(&line)).await?;
+    print(&if imported {
+        format!("VM template {name} ({urn}) is ready.")
+    } else {
+        format!("VM template {name} ({urn}) was imported before. For changed files, delete it or set --name.")
+    });
+    Ok(())
+}
+
+/// Creates the VM template unless it exists. Reports the progress in lines of text.
+pub async fn import(
+    options: &Options,
+    secret: &Secret,
+    sessions: &Sessions,
+    report: impl FnMut(String),
+) -> Result<Template, String> {
+    let source = Source::new(&options.url, secret)?;
+    let name = options.name.as_ref().unwrap_or(&source.stem);
+    if name.trim().is_empty() || name.chars().count() > MAX_NAME {
+        return Err(format!("--name: must have 1 to {MAX_NAME} characters"));
+    }
+    let (_, session) = sessions.open(secret.session.clone()).await.map_err(|error| error.to_string())?;
+    let mut import = Import { session: &session, source: &source, options, name, report };
+    import.run().await.map_err(|error| source.explain(&error))
+}
+
+struct Import<'a, R> {
+    session: &'a Session,
+    source: &'a Source,
+    options: &'a Options,
+    name: &'a str,
+    report: R,
+}
+
+impl<R: FnMut(String)> Import<'_, R> {
+    async fn run(&mut self) -> Result<Template, MachineError> {
+        if let Some(urn) = self.find().await? {
+            if let Some(task) = tasks::find_running_task(self.session, &urn).await? {
+                (self.report)(format!("Waiting for the import of VM template {}, which has begun before.", self.name));
+                return self.finish(&urn, task).await;
+            }
+            let template = self.read(&urn).await?;
+            if !has_failed(&template) {
+                return self.accept(&template, false);
+            }
+            (self.report)(format!("Deleting VM template {}, which a failed import has left.", self.name));
+            self.delete(&urn).await?;
+        }
+        let mut body = request::build(self.session, self.source, self.options).await?;
+        (body["name"], body["description"]) = (json!(self.name), json!(self.description()));
+        (self.report)(format!("Importing {} as VM template {}.", self.source.url, self.name));
+        let path = format!("{}/vms/action/import", self.session.site_path);
+        let started = self.session.vrm.send(Method::POST, &path, &[], Some(&body)).await.map_err(may_continue)?;
+        let task = tasks::started(self.session, &started, "");
+        self.finish(&task.entity_urn.clone(), task).await
+    }
+
+    fn description(&self) -> String {
+        format!("Imported by basalt-dcs-adapter from {}", self.source.url)
+    }
+
+    /// Returns the URN of the template that an earlier command has created. Fails if another one has the name.
+    async fn find(&self) -> Result<Option<String>, MachineError> {
+        let (path, query) = (format!("{}/vms", self.session.site_path), [("isTemplate", "true"), ("name", self.name)]);
+        let mut found: Vec<wire::Vm> = self.session.vrm.list(&path, &query, "vms").await?;
+        found.retain(|vm| vm.name == self.name && vm.status != "recycling");
+        match found.as_slice() {
+            [] => Ok(None),
+            [one] if one.description == Some(self.description()) => Ok(Some(one.urn.clone())),
+            [_] => Err(self.conflict(&format!("was not imported from {}", self.source.url))),
+            [..] => Err(self.conflict("its name is not unique")),
+        }
+    }
+
+    fn conflict(&self, difference: &str) -> MachineError {
+        let message =
+            format!("VM template {} exists, and {difference}; set another --name, or delete it at the site", self.name);
+        MachineError::new(Reason::Conflict, message)
+    }
+
+    async fn read(&self, urn: &str) -> Result<Value, MachineError> {
+        self.session.vrm.get(&path_of(urn)?, &[]).await
+    }
+
+    /// Waits for the end of an import. If it fails, nothing of it must remain: machines would be cloned from it.
+    async fn finish(&mut self, urn: &str, task: Task) -> Result<Template, MachineError> {
+        let Some(failure) = wait(self.session, task, &mut self.report).await.map_err(may_continue)? else {
+            return self.accept(&self.read(urn).await?, true);
+        };
+        if let Err(error) = self.delete(urn).await {
+            let message = format!("{}; delete what remains of it at the site, because: {error}", failure.message);
+            return Err(MachineError { message, ..failure });
+        }
+        Err(failure)
+    }
+
+    async fn delete(&self, urn: &str) -> Result<(), MachineError> {
+        match self.session.vrm.send(Method::DELETE, &path_of(urn)?, &[], None).await {
+            Err(error) if codes::is(&error, codes::done::MACHINE_GONE) => Ok(()),
+            sent => wait(self.session, tasks::started(self.session, &sent?, urn), |_| {}).await?.map_or(Ok(()), Err),
+        }
+    }
+
+    /// Checks that machines can be created from a template as the options describe it.
+    fn accept(&self, template: &Value, imported: bool) -> Result<Template, MachineError> {
+        if template["status"] != "stopped" || has_failed(template) {
+            let message = format!("VM template {} is not complete; run this command again", self.name);
+            return Err(MachineError::new(Reason::Busy, message));
+        }
+        let firmware = template["vmConfig"]["properties"]["bootFirmware"].as_str();
+        if let Some((actual, requested)) = firmware.zip(self.options.firmware)
+            && actual != requested.name()
+        {
+            return Err(self.conflict(&format!("has the firmware {actual}")));
+        }
+        templates::check_drive(template).map_err(|problem| MachineError::new(Reason::Unsupported, problem))?;
+        let urn = template["urn"].as_str().unwrap_or_default().to_owned();
+        Ok(Template { name: self.name.to_owned(), urn, firmware: firmware.map(str::to_owned), imported })
+    }
+}
+
+/// Whether the import of a template has ended without a disk.
+fn has_failed(template: &Value) -> bool {
+    template["status"] == "stopped" && template["vmConfig"]["disks"].as_array().is_none_or(Vec::is_empty)
+}
+
+/// Waits until a task has ended, and reports each tenth of its progress. Returns its failure.
+async fn wait(
+    session: &Session,
+    mut task: Task,
+    mut report: impl FnMut(String),
+) -> Result<Option<MachineError>, MachineError> {
+    let begun = Instant::now();
+    while task.state() == TaskState::Running {
+        if begun.elapsed() > TASK_LIMIT {
+            return Err(MachineError::new(Reason::OutcomeUnknown, format!("the site did not finish task {}", task.id)));
+        }
+        tokio::time::sleep((begun.elapsed() / 4).clamp(POLL_INTERVALS.0, POLL_INTERVALS.1)).await;
+        let before = task.progress;
+        task = tasks::read(session, &task.id).await?;
+        if task.progress / 10 > before / 10 {
+            report(format!("{:3} % after {} s", task.progress, begun.elapsed().as_secs()));
+        }
+    }
+    Ok(task.failure.as_ref().map(tasks::error_of))
+}
+
+/// Adds the cure to an error after which the site may still import the template.
+fn may_continue(error: MachineError) -> MachineError {
+    if !matches!(error.reason, Reason::OutcomeUnknown | Reason::Unreachable | Reason::Throttled) {
+        return error;
+    }
+    let message = format!("{}; the import may continue at the site, so run this command again", error.message);
+    MachineError { message, ..error }
+}
