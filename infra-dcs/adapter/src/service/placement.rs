@@ -65,11 +65,13 @@ fn capacity(cluster: wire::NamedObject, hosts: &[wire::Host]) -> ComputeCluster 
 
 pub(super) async fn resolve(session: &Session, request: ResolvePlacementRequest) -> Result<Placement, MachineError> {
     let mut placement = Placement::default();
-    let mut home = String::new();
+    let (mut home, mut home_port_group) = (String::new(), None);
     let template = request.template.unwrap_or_default();
     match template_of(session, &template.name, &template.urn).await? {
         Ok(vm) => {
             home = vm.cluster_urn.clone().unwrap_or_default();
+            let primary = vm.vm_config.nics.iter().flatten().min_by_key(|nic| nic.sequence_num);
+            home_port_group = primary.and_then(|nic| nic.port_group_urn.clone());
             if let Err(problem) = templates::check_drive(&session.vrm.get_cached(&path_of(&vm.urn)?, &[]).await?) {
                 placement.unresolved.push(missing("VM template", &vm.name, Reason::Unsupported, problem));
             }
@@ -96,7 +98,7 @@ pub(super) async fn resolve(session: &Session, request: ResolvePlacementRequest)
         Some(reference) => take(folder(session, &reference.name).await?, &mut placement.unresolved),
     };
     for network in &request.networks {
-        let mut found = port_group(session, network).await?;
+        let mut found = port_group(session, network, home_port_group.as_deref()).await?;
         if selects_cluster
             && let Ok(urn) = &found
             && !is_connected(session, urn, &placement.compute_cluster_urn).await
@@ -222,20 +224,45 @@ async fn folder(session: &Session, name: &str) -> Result<Found, MachineError> {
     Ok(Ok(parent))
 }
 
-async fn port_group(session: &Session, wanted: &NetworkReference) -> Result<Found, MachineError> {
-    if !wanted.port_group_urn.is_empty() {
-        return Ok(Ok(wanted.port_group_urn.clone()));
+/// Returns the URN of a port group. A name without a switch must be unique at the site. Without a name, it is
+/// `of_template`: that of the VM template's first NIC.
+async fn port_group(
+    session: &Session,
+    wanted: &NetworkReference,
+    of_template: Option<&str>,
+) -> Result<Found, MachineError> {
+    let NetworkReference { switch_name, port_group_name, port_group_urn } = wanted;
+    if !port_group_urn.is_empty() {
+        return Ok(Ok(port_group_urn.clone()));
     }
-    let listed: wire::UnpagedLists =
-        session.vrm.get_cached(&format!("{}/dvswitchs", session.site_path), &[("name", &wanted.switch_name)]).await?;
-    let switch = match exactly("switch", &wanted.switch_name, listed.dv_switchs) {
-        Ok(urn) => urn,
-        Err(unresolved) => return Ok(Err(unresolved)),
+    if port_group_name.is_empty() {
+        let message = "a NIC names no port group, and the VM template has none; set portGroupName";
+        return Ok(of_template.map(str::to_owned).ok_or_else(|| missing("port group", "", Reason::NotFound, message)));
+    }
+    let path = format!("{}/dvswitchs", session.site_path);
+    let switches = if switch_name.is_empty() {
+        let listed: wire::UnpagedLists = session.vrm.get_cached(&path, &[]).await?;
+        listed.dv_switchs.into_iter().map(|switch| switch.urn).collect()
+    } else {
+        let listed: wire::UnpagedLists = session.vrm.get_cached(&path, &[("name", switch_name)]).await?;
+        match exactly("switch", switch_name, listed.dv_switchs) {
+            Ok(urn) => vec![urn],
+            Err(unresolved) => return Ok(Err(unresolved)),
+        }
     };
-    let path = format!("{}/portgroups", path_of(&switch)?);
-    let groups: Vec<wire::NamedObject> =
-        session.vrm.list_cached(&path, &[("portGroupName", &wanted.port_group_name)], "portGroups").await?;
-    Ok(exactly("port group", &wanted.port_group_name, groups))
+    let mut groups: Vec<wire::NamedObject> = Vec::new();
+    for switch in switches {
+        let path = format!("{}/portgroups", path_of(&switch)?);
+        groups.append(&mut session.vrm.list_cached(&path, &[("portGroupName", port_group_name)], "portGroups").await?);
+    }
+    Ok(exactly("port group", port_group_name, groups).map_err(|unresolved| {
+        let cure = match unresolved.reason() {
+            Reason::Ambiguous => "; set dvSwitchName".to_owned(),
+            _ if !switch_name.is_empty() => format!(" on switch {switch_name}; correct portGroupName or dvSwitchName"),
+            _ => String::new(),
+        };
+        Unresolved { message: format!("{}{cure}", unresolved.message), ..unresolved }
+    }))
 }
 
 /// Returns whether the switch of a port group has hosts of a compute cluster. If the site does not report its hosts, this

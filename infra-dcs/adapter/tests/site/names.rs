@@ -37,7 +37,8 @@ fn site(call: &Call) -> Option<Reply> {
         "/vms/i-6" => Some(Reply::json(json!({"urn": "urn:sites:S:vms:i-6", "name": "plain", "isTemplate": false}))),
         path if path.starts_with("/vms/") => Some(Reply::json(json!({
             "urn": format!("urn:sites:S:vms:{}", &path[5..]), "name": "node", "isTemplate": true, "clusterUrn": "urn:sites:S:clusters:1",
-            "vmConfig": {"disks": [{"sequenceNum": 1, "quantityGB": 40, "datastoreUrn": "urn:sites:S:datastores:1"}]}}))),
+            "vmConfig": {"disks": [{"sequenceNum": 1, "quantityGB": 40, "datastoreUrn": "urn:sites:S:datastores:1"}],
+                "nics": [{"portGroupUrn": "urn:sites:S:dvswitchs:1:portgroups:9"}]}}))),
         "/clusters" => {
             Some(Reply::json(json!({"clusters": [item("clusters:1", "compute"), item("clusters:2", "compute-b")]})))
         }
@@ -48,6 +49,10 @@ fn site(call: &Call) -> Option<Reply> {
         "/dvswitchs/1/portgroups" => Some(call.page(
             "portGroups",
             &[item("dvswitchs:1:portgroups:1", "vlan1"), item("dvswitchs:1:portgroups:2", "vlan10")],
+        )),
+        "/dvswitchs/2/portgroups" => Some(call.page(
+            "portGroups",
+            &[item("dvswitchs:2:portgroups:3", "vlan10"), item("dvswitchs:2:portgroups:4", "vlan2")],
         )),
         "/datastores" => Some(call.page("datastores", &[item("datastores:1", "ds"), item("datastores:2", "ds-2")])),
         _ => None,
@@ -260,4 +265,16 @@ async fn selects_other_datastore_after_lack_of_space() {
         }
         assert_eq!(place().await, "urn:sites:S:datastores:2", "{at_once}");
     }
+}
+
+#[tokio::test]
+async fn resolves_networks_without_switch_or_port_group() {
+    let (service, session) = at(&Stub::start(site).await).await;
+    let networks = vec![network("", ""), network("", "vlan2"), network("", "vlan10"), network("dvs", "vlan2")];
+    let request = ResolvePlacementRequest { session, networks, compute_cluster: None, ..everything() };
+    let found = seen(service.resolve_placement(Request::new(request)).await).unwrap();
+    let urns = ["urn:sites:S:dvswitchs:1:portgroups:9", "urn:sites:S:dvswitchs:2:portgroups:4", "", ""];
+    assert_eq!(found.port_group_urns, urns);
+    assert!(found.unresolved[0].message.ends_with("have this name; set dvSwitchName"), "{found:?}");
+    assert!(found.unresolved[1].message.contains("on switch dvs; correct"), "{found:?}");
 }

@@ -126,34 +126,35 @@ fn media(spec: &DCSMachineSpec) -> Option<v1::DatastoreReference> {
     })
 }
 
-/// Returns the port groups of the NICs, starting with the primary NIC. The pool entry takes precedence over the spec.
-/// If neither names a port group, the NIC of the VM template is kept.
+/// Returns the port groups of the NICs, starting with the primary NIC. What the pool entry does not name for that one is
+/// taken from the spec, and what it does not name for an additional NIC from the primary one. A reference without a port
+/// group means that of the VM template.
 fn networks(spec: &DCSMachineSpec, network: Option<&NetworkConfig>) -> Vec<v1::NetworkReference> {
-    let reference = |urn: Option<&String>, switch: Option<&String>, group: Option<&String>| {
-        let found =
-            v1::NetworkReference { switch_name: text(switch), port_group_name: text(group), port_group_urn: text(urn) };
-        let complete =
-            !found.port_group_urn.is_empty() || (!found.switch_name.is_empty() && !found.port_group_name.is_empty());
-        complete.then_some(found)
-    };
-    let of_entry = network.and_then(|entry| {
-        reference(entry.port_group_urn.as_ref(), entry.dv_switch_name.as_ref(), entry.port_group_name.as_ref())
-    });
-    let of_template = spec.vm_config.as_ref().and_then(|config| {
-        reference(config.port_group_urn.as_ref(), config.dv_switch_name.as_ref(), config.port_group_name.as_ref())
-    });
-    let primary = of_entry.or(of_template);
+    let mut primary = v1::NetworkReference::default();
+    if let Some(config) = &spec.vm_config {
+        primary = inherit(&primary, [&config.dv_switch_name, &config.port_group_name, &config.port_group_urn]);
+    }
+    if let Some(entry) = network {
+        primary = inherit(&primary, [&entry.dv_switch_name, &entry.port_group_name, &entry.port_group_urn]);
+    }
     let additional = network.map(|network| network.addition_nic.as_slice()).unwrap_or_default();
-    if primary.is_none() && additional.is_empty() {
+    if primary.port_group_name.is_empty() && primary.port_group_urn.is_empty() && additional.is_empty() {
         return Vec::new();
     }
-    let mut all = vec![primary.clone().unwrap_or_default()];
-    all.extend(additional.iter().map(|nic| {
-        reference(nic.port_group_urn.as_ref(), nic.dv_switch_name.as_ref(), nic.port_group_name.as_ref())
-            .or_else(|| primary.clone())
-            .unwrap_or_default()
-    }));
-    all
+    let additional = additional
+        .iter()
+        .map(|nic| inherit(&primary, [&nic.dv_switch_name, &nic.port_group_name, &nic.port_group_urn]));
+    [primary.clone()].into_iter().chain(additional).collect()
+}
+
+/// Completes the switch, port group name and port group URN of a NIC with those of `parent`.
+fn inherit(parent: &v1::NetworkReference, fields: [&Option<String>; 3]) -> v1::NetworkReference {
+    let [switch, port_group_name, port_group_urn] = fields.map(|field| text(field.as_ref()));
+    let switch_name = if switch.is_empty() { parent.switch_name.clone() } else { switch };
+    if port_group_name.is_empty() && port_group_urn.is_empty() {
+        return v1::NetworkReference { switch_name, ..parent.clone() };
+    }
+    v1::NetworkReference { switch_name, port_group_name, port_group_urn }
 }
 
 /// Returns the resolved placement, or the reason and message of a condition if a name was not resolved.

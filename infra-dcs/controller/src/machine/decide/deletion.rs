@@ -12,7 +12,7 @@ use super::{
     disks,
     plan::{MISSING, POLL, SOON, plan, plan_with_condition, require, time_until, wait},
     restoration,
-    stopping::{previous_failure, stop_hangs, stop_vm},
+    stopping::{is_paused, previous_failure, stop_hangs, stop_vm, wake_vm},
     task::{Progress, progress},
 };
 use crate::{
@@ -28,6 +28,9 @@ const CREATION: SignedDuration = SignedDuration::from_mins(2);
 
 /// Condition message while a lost call may still create a VM or a file.
 const PENDING_REQUESTS: &str = "waiting for pending requests to time out: they may still create a VM or a file";
+/// Condition message for a VM that a user has deleted into the recycle bin. Its persistent disks cannot be detached there.
+const RECYCLED: &str = "the VM is in the recycle bin of the site; restore it there, or delete it from the bin, which also \
+                        deletes the persistent disks that are attached to it";
 
 /// Returns whether the VM must keep running after its machine is deleted.
 fn is_retained(facts: &Facts<'_>) -> bool {
@@ -102,7 +105,11 @@ fn stop_and_delete(facts: &Facts<'_>) -> Decision {
     }
     match vm.state() {
         PowerState::Running => stop_vm(facts, vm, failure.as_deref()),
-        PowerState::Transition if stop_hangs(facts) => stop_vm(facts, vm, failure.as_deref()),
+        PowerState::Transition if stop_hangs(facts) || is_paused(vm) => stop_vm(facts, vm, failure.as_deref()),
+        PowerState::Transition if vm.state_text == "hibernated" => wake_vm(facts, failure.as_deref()),
+        PowerState::Transition if vm.state_text == "recycling" => {
+            wait(false_condition(types::STOP_PENDING, "VMMidTransition", RECYCLED), Some(POLL))
+        }
         PowerState::Stopped => disks::check_before_deletion(facts, vm).unwrap_or_else(|| {
             let previous_failure = failure.as_deref().map(previous_failure).unwrap_or_default();
             let stopped = ConditionUpdate::new(types::STOP_PENDING, Status::True, "Stopped", previous_failure);

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::machine::record::{Shutdown, Task, Work};
 
-/// Minimum interval between two requests to stop the same VM.
+/// Minimum interval between two requests to stop or wake the same VM.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
 /// Stops the VM: safely if its guest tools are running, by force if they are not or the timeout has expired.
@@ -22,6 +22,8 @@ pub(super) fn stop_vm(facts: &Facts<'_>, vm: &v1::Machine, failure: Option<&str>
     let seconds = facts.stop_timeout.as_secs();
     let forced = if seconds == 0 {
         Some("the guest has no time to shut down (stopTimeoutSeconds is 0)".to_owned())
+    } else if is_paused(vm) {
+        Some("a paused guest cannot shut down".to_owned())
     } else if begun.without_tools || (has_failed && !vm.tools_running) {
         Some("the guest tools are not running".to_owned())
     } else if facts.now >= deadline(facts, begun) {
@@ -39,6 +41,21 @@ pub(super) fn stop_vm(facts: &Facts<'_>, vm: &v1::Machine, failure: Option<&str>
     // A task that ended without stopping the VM is repeated only after an interval.
     let is_recent = last_stop.is_some_and(|task| facts.now.duration_since(task.since) < RETRY_DELAY);
     if is_recent { wait(stop, Some(SOON)) } else { plan_with_condition(step, stop, SOON) }
+}
+
+/// Returns whether a VM is paused. Releases of the site differ in the name of this state.
+pub(super) fn is_paused(vm: &v1::Machine) -> bool {
+    matches!(vm.state_text.as_str(), "pause" | "paused")
+}
+
+/// Wakes a hibernated VM: the site neither stops nor deletes it in this state.
+pub(super) fn wake_vm(facts: &Facts<'_>, failure: Option<&str>) -> Decision {
+    let previous_failure = failure.map(previous_failure).unwrap_or_default();
+    let message = format!("the VM is hibernated, and is being woken up so that it can be stopped{previous_failure}");
+    let waking = false_condition(types::STOP_PENDING, "VMMidTransition", message);
+    let last_start = facts.record.task.as_ref().filter(|task| task.work == Work::PowerOn);
+    let is_recent = last_start.is_some_and(|task| facts.now.duration_since(task.since) < RETRY_DELAY);
+    if is_recent { wait(waking, Some(SOON)) } else { plan_with_condition(Step::PowerOn, waking, SOON) }
 }
 
 pub(super) fn previous_failure(failure: &str) -> String {

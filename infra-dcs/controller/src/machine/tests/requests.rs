@@ -71,3 +71,28 @@ fn reports_unresolved_names(#[case] kind: &str, #[case] expected: &str) {
     assert_eq!(reason, expected);
     assert!(message.contains("\"wanted\""), "{message}");
 }
+
+#[rstest]
+#[case::nothing(json!({"dvSwitchName": "s"}), json!({}), &[])]
+#[case::without_switch(json!({"portGroupName": "a"}), json!({}), &["/a"])]
+#[case::switch_of_spec(json!({"dvSwitchName": "s", "portGroupName": "a"}), json!({"portGroupName": "b"}), &["s/b"])]
+#[case::port_group_of_spec(json!({"dvSwitchName": "s", "portGroupName": "a"}), json!({"dvSwitchName": "t"}), &["t/a"])]
+#[case::name_replaces_urn(json!({"portGroupUrn": "urn:a"}), json!({"portGroupName": "b"}), &["/b"])]
+#[case::additional(
+    json!({"dvSwitchName": "s", "portGroupName": "a"}),
+    json!({"additionNic": [{"portGroupName": "b"}, {}, {"dvSwitchName": "t", "portGroupName": "c"}]}),
+    &["s/a", "s/b", "s/a", "t/c"]
+)]
+#[case::additional_only(json!({}), json!({"additionNic": [{"portGroupUrn": "urn:b"}]}), &["/", "/urn:b"])]
+fn requests_the_port_group_that_each_nic_names(
+    #[case] mut config: Value,
+    #[case] entry: Value,
+    #[case] expected: &[&str],
+) {
+    (config["dcsMachineCpuSpec"], config["dcsMachineMemorySpec"]) = (json!({"quantity": 1}), json!({"quantity": 1}));
+    let mut spec = Fixture::new().machine.spec;
+    spec.vm_config = Some(from(config));
+    let networks = request::placement(&spec, None, Some(&from(entry))).networks.into_iter();
+    let names = networks.map(|nic| format!("{}/{}{}", nic.switch_name, nic.port_group_name, nic.port_group_urn));
+    assert_eq!(names.collect::<Vec<_>>(), expected);
+}

@@ -31,6 +31,18 @@ fn with_tools(mut fixture: Fixture) -> Fixture {
     fixture
 }
 
+fn in_state(state: &str, mut fixture: Fixture) -> Fixture {
+    let Reading::Known(Some(vm)) = &mut fixture.vm else { panic!("no VM") };
+    (vm.state, vm.state_text) = (Transition.into(), state.into());
+    fixture
+}
+
+fn waking_failed(seconds: i64) -> Fixture {
+    Fixture::running()
+        .task(Work::PowerOn, Failed)
+        .but(|fixture| fixture.record.task.as_mut().unwrap().since = ago(seconds))
+}
+
 #[rstest]
 #[case::begun(stopping(0), Step::PowerOff, "WaitingForStop")]
 #[case::ended_without_stopping(stop_requested(stopping(20), 20, Done), Step::PowerOff, "WaitingForStop")]
@@ -46,7 +58,11 @@ fn with_tools(mut fixture: Fixture) -> Fixture {
 #[case::own_limit_is_longer(with_limit(600, stopping(300)), Step::PowerOff, "WaitingForStop")]
 #[case::no_time(with_limit(0, stopping(0)), Step::ForcePowerOff, "ForcedStop")]
 #[case::forced_stop_under_way(stop_requested(stopping(330), 20, TaskState::Running), Step::Wait, "WaitingForStop")]
-#[case::paused_by_a_user(stopping(300).vm(Transition, ""), Step::Wait, "VMMidTransition")]
+#[case::host_does_not_respond(in_state("unknown", stopping(300)), Step::Wait, "VMMidTransition")]
+#[case::paused(in_state("pause", stopping(0)), Step::ForcePowerOff, "ForcedStop")]
+#[case::hibernated(in_state("hibernated", Fixture::running()), Step::PowerOn, "VMMidTransition")]
+#[case::waking_failed(in_state("hibernated", waking_failed(5)), Step::Wait, "VMMidTransition")]
+#[case::waking_failed_before(in_state("hibernated", waking_failed(20)), Step::PowerOn, "VMMidTransition")]
 fn powers_off_vm_when_guest_does_not_shut_down(#[case] fixture: Fixture, #[case] step: Step, #[case] reason: &str) {
     let plan = fixture.deleting().plan();
     assert_eq!((plan.step, plan.conditions[0].reason.as_str()), (step, reason));
@@ -69,6 +85,17 @@ fn powers_off_vm_when_guest_does_not_shut_down(#[case] fixture: Fixture, #[case]
 )]
 fn reports_time_limit_of_shutdown(#[case] fixture: Fixture, #[case] message: &str) {
     assert_eq!(fixture.deleting().plan().conditions[0].message, message);
+}
+
+#[test]
+fn begins_shutdown_of_paused_vm() {
+    assert_eq!(in_state("pause", Fixture::running()).deleting().plan().step, Step::BeginShutdown);
+}
+
+#[test]
+fn names_the_recycle_bin() {
+    let plan = in_state("recycling", Fixture::running()).deleting().plan();
+    assert!(plan.step == Step::Wait && plan.conditions[0].message.contains("recycle bin of the site; restore it"));
 }
 
 /// The site refused to delete the VM because it is running again.
