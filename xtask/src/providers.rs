@@ -24,6 +24,8 @@ pub struct Provider {
     pub package: &'static str,
     /// Binaries, each of which is an image with this name, and their paths in the images.
     pub images: &'static [(&'static str, &'static str)],
+    /// Image of its internal load balancer, which runs on the nodes of workload clusters.
+    pub load_balancer_image: Option<&'static str>,
 }
 
 /// All providers.
@@ -36,6 +38,7 @@ pub const PROVIDERS: [Provider; 3] = [
         components: "bootstrap-components.yaml",
         package: "bootstrap-kubeadm",
         images: &[("basalt-bootstrap-kubeadm", "manager")],
+        load_balancer_image: None,
     },
     Provider {
         directory: "controlplane-kubeadm",
@@ -45,6 +48,7 @@ pub const PROVIDERS: [Provider; 3] = [
         components: "control-plane-components.yaml",
         package: "controlplane-kubeadm",
         images: &[("basalt-controlplane-kubeadm", "manager")],
+        load_balancer_image: None,
     },
     Provider {
         directory: "infra-dcs",
@@ -54,6 +58,7 @@ pub const PROVIDERS: [Provider; 3] = [
         components: "infrastructure-components.yaml",
         package: "dcs-controller",
         images: &[("basalt-dcs-controller", "manager"), ("basalt-dcs-adapter", "basalt-dcs-adapter")],
+        load_balancer_image: Some("basalt-keepalived"),
     },
 ];
 
@@ -77,6 +82,10 @@ impl Provider {
         };
         for (image, _) in self.images {
             has_lines("config/manager/manager.yaml", &format!("image: {DEFAULT_REGISTRY}/{image}:{version}\n"))?;
+        }
+        if let Some(image) = self.load_balancer_image {
+            let line = format!("  LOAD_BALANCER_IMAGE: {DEFAULT_REGISTRY}/{image}:{version}\n");
+            has_lines("config/manager/release.yaml", &line)?;
         }
         let mut numbers = version.trim_start_matches('v').split('.');
         let (major, minor) = (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default());

@@ -22,7 +22,7 @@ pub const DEFAULT_REGISTRY: &str = "registry.invalid";
 
 /// Writes the manifests of these providers.
 pub fn write(output: &Path, providers: &[(&Provider, String)], registry: &str, kubectl: &Path) -> Result<()> {
-    let images = |yaml: &str| yaml.replace(&format!("image: {DEFAULT_REGISTRY}/"), &format!("image: {registry}/"));
+    let images = |yaml: &str| yaml.replace(&format!(": {DEFAULT_REGISTRY}/"), &format!(": {registry}/"));
     let repository = output.join("repository");
     let mut configuration = String::from(
         "# Configuration of clusterctl, for --config or ~/.config/cluster-api/clusterctl.yaml.\nproviders:\n",

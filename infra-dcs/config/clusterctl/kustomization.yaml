@@ -2,6 +2,8 @@
 resources:
 - ../default
 - variables.yaml
+patches:
+- path: media-share.yaml
 labels:
 - pairs:
     cluster.x-k8s.io/provider: infrastructure-dcs

@@ -1,2 +1,5 @@
 resources:
 - manager.yaml
+- release.yaml
+configurations:
+- kustomizeconfig.yaml

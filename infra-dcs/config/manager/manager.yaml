@@ -40,8 +40,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.uid
-        # Settings by environment variable: the first from clusterctl's variables, the second from the user.
+        # Settings by environment variable: from the release, from clusterctl's variables, and from the user.
         envFrom:
+        - configMapRef:
+            name: capdcs-release
         - configMapRef:
             name: capdcs-clusterctl
             optional: true
@@ -126,4 +128,3 @@ spec:
       - name: socket
         emptyDir:
           medium: Memory
-      # Boot media are built here before they are uploaded.

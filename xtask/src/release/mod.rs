@@ -1,6 +1,7 @@
 //! `cargo xtask release`: builds everything that an installation of the providers needs.
 
 mod binaries;
+mod keepalived;
 mod materials;
 
 use std::{
@@ -45,6 +46,13 @@ pub struct Options {
     /// Write only the manifests, without binaries and images
     #[arg(long, conflicts_with = "architectures")]
     manifests_only: bool,
+    /// Do not build the image of the internal load balancer, which needs mmdebstrap and Debian's packages
+    #[arg(long)]
+    without_load_balancer: bool,
+    /// Debian mirror for that image, as a URL or as a line of sources.list. Can be repeated [default: Debian's own, with
+    /// security updates]
+    #[arg(long, env = "BASALT_DEBIAN_MIRROR", value_name = "MIRROR")]
+    mirror: Vec<String>,
 }
 
 /// Builds the release of the selected providers.
@@ -72,6 +80,11 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
     stage.done(output.display().to_string());
     if !options.manifests_only {
         let certificates = binaries::ca_certificates()?;
+        for (provider, version) in &selected {
+            if let Some(name) = provider.load_balancer_image.filter(|_| !options.without_load_balancer) {
+                keepalived::write(&output, (name, version), &architectures, &options.mirror, progress)?;
+            }
+        }
         let images =
             || selected.iter().flat_map(|(provider, version)| provider.images.iter().zip(iter::repeat(version)));
         let names = images().map(|((name, _), _)| *name).chain([PLUGIN]);
@@ -112,7 +125,6 @@ fn write_image(
     binaries: &[(Architecture, PathBuf)],
     progress: &Progress,
 ) -> Result<()> {
-    let stage = progress.stage(format!("image {name}"));
     let images = binaries.iter().map(|(architecture, directory)| Image {
         architecture: architecture.go_name(),
         config: json!({
@@ -132,12 +144,17 @@ fn write_image(
             .file(path, directory.join(name)),
         compression: Compression::Gzip,
     });
+    write_layout(output, (name, version), images.collect(), progress)
+}
+
+/// Writes the OCI layout of an image for several architectures.
+fn write_layout(output: &Path, (name, version): (&str, &str), images: Vec<Image>, progress: &Progress) -> Result<()> {
+    let stage = progress.stage(format!("image {name}"));
     let layout = output.join("images").join(format!("{name}-{version}"));
     if layout.exists() {
         fs::remove_dir_all(&layout)?;
     }
-    oci_image::write_layout(&layout, version, images.collect())
-        .with_context(|| format!("cannot write {}", layout.display()))?;
+    oci_image::write_layout(&layout, version, images).with_context(|| format!("cannot write {}", layout.display()))?;
     let size: u64 = files(&layout)?.iter().filter_map(|file| Some(fs::metadata(file).ok()?.len())).sum();
     stage.done(format!("{} MiB  {}", size >> 20, layout.display()));
     Ok(())

@@ -4,6 +4,7 @@
 //! The managers are not leaders. They serve webhooks and conversions, but no controller changes the objects of a check.
 
 mod conversion;
+mod installation;
 mod model;
 mod objects;
 mod operations;
@@ -133,6 +134,7 @@ impl Tier {
             .chain(conversion::checks(&server))
             .chain(published::checks(&server)?)
             .chain(templates::checks(&server, &inputs.toolchain)?)
+            .chain(installation::checks(&server, &inputs.toolchain, logs))
             .chain(model)
             .chain([
                 check(

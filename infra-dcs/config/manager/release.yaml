@@ -1,0 +1,8 @@
+# Settings that depend on the release.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: capdcs-release
+  namespace: capdcs-system
+data:
+  LOAD_BALANCER_IMAGE: registry.invalid/basalt-keepalived:v0.1.0
