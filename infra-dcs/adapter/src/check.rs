@@ -1,6 +1,7 @@
 //! `basalt-dcs-adapter check`: reports whether clusters can be created at a site. It only reads, unless it is asked to
 //! create a VM.
 
+mod certificates;
 pub mod create;
 
 use std::{fmt, fs, path::PathBuf, sync::Arc};
@@ -21,7 +22,7 @@ use crate::{
     secret::Secret,
     service::{Service, datastores::almost_full, placement::site, rules::check_drs_enabled, share, templates},
     session::{Session, Sessions},
-    vrm::path_of,
+    vrm::{UNTRUSTED, path_of},
 };
 
 /// Number of hosts that are connected to at the same time.
@@ -63,6 +64,12 @@ pub struct TrialOptions {
     /// VM folder for --create [default: that of the VM template]
     #[arg(long, value_name = "NAME", requires = "create")]
     pub folder: Option<String>,
+    /// Port group of the NIC for --create [default: that of the VM template]
+    #[arg(long, value_name = "SWITCH/NAME", requires = "create")]
+    pub port_group: Option<String>,
+    /// Options for the guest.
+    #[command(flatten)]
+    pub guest: create::GuestOptions,
 }
 
 /// Severity of a finding.
@@ -125,7 +132,13 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
     let request = if options.create { OpenSessionRequest { profile: String::new(), ..request } } else { request };
     let found = findings(&service.sessions, request.clone(), options.upload_port).await;
     let is_usable = found.len() > 1;
+    let needs_bundle = service.sessions.skips_verification(&request)
+        || found.iter().any(|finding| finding.message.contains(UNTRUSTED));
     found.into_iter().for_each(&mut report);
+    let mut bundle = None;
+    if needs_bundle {
+        bundle = certificates::bundle(&service.sessions, &request, is_usable.then_some(options.upload_port)).await;
+    }
     let mut profile = None;
     if options.create && is_usable {
         profile = create::run(&service, request, &options.trial, &mut report).await.map(|found| found.to_string());
@@ -134,7 +147,9 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
         report(Finding::new(Severity::Ok, "profile", profile));
     }
     if !is_text {
-        print(&json!({"findings": all, "profile": profile}));
+        print(&json!({"findings": all, "profile": profile, "caBundle": bundle}));
+    } else if let Some(bundle) = bundle {
+        print(&format!("\n{}\n\n{}", certificates::ADVICE, bundle.trim_end()));
     }
     if let Some(path) = &options.save_profile {
         let profile = profile.ok_or_else(|| format!("{} was not written, because the check failed", path.display()))?;

@@ -49,6 +49,10 @@ enum Command {
     /// Logs in with the credentials of a Secret, and lists what the site offers and what prevents the creation of machines. Only reads, unless --create is set. Example:
     ///
     ///   kubectl get secret dcs-login --output yaml | basalt-dcs-adapter check
+    ///
+    /// With an unused address, --create also proves that the VM template reads its boot medium:
+    ///
+    ///   basalt-dcs-adapter check secret.yaml --create --address 10.0.1.99 --mask 24 --gateway 10.0.1.1
     #[command(verbatim_doc_comment)]
     Check {
         #[command(flatten)]

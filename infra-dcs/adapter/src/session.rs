@@ -157,6 +157,11 @@ impl Sessions {
         good.ok_or_else(|| MachineError::new(Reason::SessionUnknown, "the session does not exist; open a new one"))
     }
 
+    /// Returns whether a session accepts any certificate.
+    pub(crate) fn skips_verification(&self, request: &OpenSessionRequest) -> bool {
+        self.insecure || request.insecure_skip_tls_verify
+    }
+
     fn datastore_ranking(&self, endpoint: &str) -> Arc<DatastoreRanking> {
         let mut rankings = self.rankings.lock();
         if let Some((_, known)) = rankings.iter().find(|(known, _)| known == endpoint) {
@@ -175,7 +180,7 @@ impl Sessions {
         let trust = Trust {
             ca_bundle: request.ca_bundle.clone(),
             ca_file: self.ca_file.clone(),
-            insecure: self.insecure || request.insecure_skip_tls_verify,
+            insecure: self.skips_verification(request),
         };
         // A changed password leads to another client, and so to a new backoff.
         let parts = [&request.endpoint, &request.user, &request.key, user_type.as_str_name(), &trust.ca_bundle];

@@ -22,6 +22,16 @@ pub fn sessions() -> Sessions {
 
 /// Runs a check, which must leave nothing at the site.
 async fn run(client: &Client, settings: OpenSessionRequest) -> (Vec<Finding>, Option<Profile>) {
+    run_with(client, settings, &TrialOptions { folder: Some("kubernetes".into()), ..TrialOptions::default() }).await
+}
+
+pub async fn run_with(
+    client: &Client,
+    settings: OpenSessionRequest,
+    options: &TrialOptions,
+) -> (Vec<Finding>, Option<Profile>) {
+    let count = async || client.control(Method::GET, "/vms", Value::Null).await.as_array().unwrap().len();
+    let vms = count().await;
     let directory = client.data_dir().join("share");
     fs::create_dir_all(&directory).unwrap();
     let volumes = client.control(Method::GET, "/volumes", Value::Null).await;
@@ -34,10 +44,8 @@ async fn run(client: &Client, settings: OpenSessionRequest) -> (Vec<Finding>, Op
         ..settings
     };
     let mut found: Vec<Finding> = Vec::new();
-    let options = TrialOptions { folder: Some("kubernetes".into()), ..TrialOptions::default() };
-    let profile = create::run(&service, request, &options, |finding| found.push(finding)).await;
-    let vms = client.control(Method::GET, "/vms", Value::Null).await;
-    assert_eq!(vms.as_array().unwrap().len(), 1, "only the VM template remains");
+    let profile = create::run(&service, request, options, |finding| found.push(finding)).await;
+    assert_eq!(count().await, vms, "the VM is deleted");
     assert_eq!(client.control(Method::GET, "/files", Value::Null).await, json!([]));
     assert_eq!(fs::read_dir(directory).unwrap().count(), 0);
     assert_eq!(client.control(Method::GET, "/volumes", Value::Null).await, volumes);
@@ -83,7 +91,7 @@ async fn checks_both_ways_to_provide_boot_media() {
     client.end().await;
 }
 
-fn has(found: &[Finding], subject: &str, text: &str) -> bool {
+pub fn has(found: &[Finding], subject: &str, text: &str) -> bool {
     found.iter().any(|finding| finding.subject == subject && finding.message.contains(text))
 }
 

@@ -4,6 +4,7 @@
 mod bodies;
 mod calls;
 mod check;
+mod check_guest;
 mod client;
 mod faults;
 mod import;

@@ -19,6 +19,9 @@ use crate::{
 /// Maximum number of upload attempts. Each uses a new ticket, which may lead to another host.
 const TRIES: u32 = 3;
 
+/// Cure for a site that does not support these calls.
+const USE_SHARE: &str = "set mediaShare in the credentials Secret, to provide boot media on a share";
+
 /// Client for the files of one datastore.
 pub(crate) struct Files<'a> {
     session: &'a Session,
@@ -100,6 +103,7 @@ impl<'a> Files<'a> {
         // The file list decides: the host's response may have been lost, and a partial file blocks later attempts.
         match (self.find(name).await?, outcome) {
             (FileLookup::Present(file), _) if file.size() == Some(size) => Ok(path),
+            (FileLookup::Unlisted, Err(error)) => Err(with_cure(error, "the site does not list files either")),
             (_, Err(error)) => Err(error),
             (FileLookup::Unlisted, Ok(())) => Ok(path),
             (FileLookup::Present(file), Ok(())) => {
@@ -133,7 +137,11 @@ impl<'a> Files<'a> {
         match self.session.vrm.list::<File>(&format!("{}/file", self.path), &[], "files").await {
             Ok(files) => Ok(Some(files)),
             // The call is undocumented, so a site may lack it.
-            Err(error) if codes::is_no_call(&error) => Ok(None),
+            Err(error) if codes::is_unsupported(&error) => Ok(None),
+            // It may be temporary, and giving up would leave a file with credentials.
+            Err(error) if codes::is_unknown(&error) => {
+                Err(with_cure(error, "if the site keeps refusing to list files"))
+            }
             Err(error) => Err(error),
         }
     }
@@ -156,7 +164,7 @@ impl<'a> Files<'a> {
             Ok(ticket) => ticket,
             Err(error) if codes::is(&error, codes::FILE_EXISTS) => return Ok(()),
             // The request is valid, so either the type of storage or the call itself is unsupported.
-            Err(error) if codes::is_no_call(&error) || error.reason == Reason::Invalid => {
+            Err(error) if codes::is_unsupported(&error) => {
                 return Err(error.about(UPLOAD_DATASTORE, self.datastore_urn));
             }
             Err(error) => return Err(error),
@@ -178,4 +186,8 @@ impl<'a> Files<'a> {
             Err(error) => Err(error),
         }
     }
+}
+
+fn with_cure(error: MachineError, cause: &str) -> MachineError {
+    MachineError { message: format!("{}; {cause}: {USE_SHARE}", error.message.trim_end_matches('.')), ..error }
 }

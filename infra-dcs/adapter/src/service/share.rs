@@ -57,7 +57,9 @@ pub(super) async fn delete(session: &Session, path: &str) -> Result<(), MachineE
     let name = path.rsplit('/').next().unwrap_or_default();
     let file = session.media_directory.join(name);
     let deleted = run(move || {
-        [partial_of(&file), file].into_iter().try_for_each(|file| match fs::remove_file(&file) {
+        // Without a share, the directory can be a read-only volume, which also refuses to delete missing files.
+        let exists = |file: &PathBuf| !matches!(file.try_exists(), Ok(false));
+        [partial_of(&file), file].into_iter().filter(exists).try_for_each(|file| match fs::remove_file(&file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failure(&file, &error)),
             _ => Ok(()),
         })
@@ -84,7 +86,10 @@ fn failure(path: &Path, error: &io::Error) -> MachineError {
         }
         _ => Reason::Busy,
     };
-    let message =
-        format!("cannot write to {} in the adapter, where mediaShare must be mounted: {error}", path.display());
+    let message = format!(
+        "cannot write to {} in the adapter, where mediaShare must be mounted: {error}; install the provider with DCS_MEDIA_VOLUME_TYPE and \
+         DCS_MEDIA_VOLUME_SOURCE, or with the component media-share",
+        path.display()
+    );
     MachineError::new(reason, message)
 }

@@ -105,6 +105,16 @@ pub fn is_no_call(error: &MachineError) -> bool {
     !has_code(error) && matches!(error.reason, Reason::NotFound | Reason::Unsupported)
 }
 
+/// Whether the site refuses a call for good: it does not have it, or takes its path or parameters for invalid ones.
+pub fn is_unsupported(error: &MachineError) -> bool {
+    is_no_call(error) || matches!(error.reason, Reason::Invalid | Reason::Unsupported)
+}
+
+/// Whether an error has an error code whose meaning is not known.
+pub fn is_unknown(error: &MachineError) -> bool {
+    has_code(error) && table::reason(code(error)).is_none()
+}
+
 /// Returns the error code of VRM, or an empty text if there is none.
 pub fn code(error: &MachineError) -> &str {
     error.metadata.get(VENDOR_CODE).map(String::as_str).unwrap_or_default()

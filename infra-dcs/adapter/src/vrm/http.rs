@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dcs_proto::{MachineError, error::Reason};
-use reqwest::{Client, Method, RequestBuilder, Response};
+use reqwest::{Client, Method, RequestBuilder, Response, tls::TlsInfo};
 use serde_json::{Value, json};
 use url::Url;
 
@@ -13,6 +13,8 @@ use super::{Effect, Trust, codes, trust};
 const CONNECT: Duration = Duration::from_secs(5);
 /// Timeout for a call, including its response.
 const CALL: Duration = Duration::from_secs(30);
+/// Part of the message of each error that is due to a certificate.
+pub const UNTRUSTED: &str = "its certificate is not trusted";
 
 pub(super) fn client(trust: &Trust) -> Result<Client, MachineError> {
     let mut builder = Client::builder()
@@ -20,6 +22,7 @@ pub(super) fn client(trust: &Trust) -> Result<Client, MachineError> {
         .timeout(CALL)
         .no_proxy()
         .http1_only()
+        .tls_info(true)
         .redirect(reqwest::redirect::Policy::none());
     if trust.insecure {
         builder = builder.tls_danger_accept_invalid_certs(true);
@@ -29,6 +32,17 @@ pub(super) fn client(trust: &Trust) -> Result<Client, MachineError> {
     builder
         .build()
         .map_err(|error| MachineError::new(Reason::Invalid, format!("cannot create a client for the site: {error}")))
+}
+
+/// Returns the certificate of a server in DER, without verifying it. The request has no credentials.
+pub async fn presented_certificate(url: &str) -> Option<Vec<u8>> {
+    let answer = client(&Trust { insecure: true, ..Trust::default() }).ok()?.get(url).send().await.ok()?;
+    answer.extensions().get::<TlsInfo>()?.peer_certificate().map(<[u8]>::to_vec)
+}
+
+/// Joins an IP address and a port as in a URL.
+pub fn authority(address: &str, port: u16) -> String {
+    if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
 }
 
 /// Creates a request for a version of the API. Without a version, the site selects one.
@@ -94,8 +108,8 @@ pub(super) fn unreachable(whom: &str, error: &reqwest::Error) -> MachineError {
     let causes = || std::iter::successors(std::error::Error::source(error), |cause| cause.source());
     let message = match causes().find_map(trust::certificate_problem) {
         Some(problem) => format!(
-            "{whom} cannot be reached: its certificate is not trusted ({problem}); add it or its issuer's, in PEM, to \
-             caBundle in the credentials Secret, or set insecureSkipTLSVerify there to \"true\""
+            "{whom} cannot be reached: {UNTRUSTED} ({problem}); add it or its issuer's, in PEM, to caBundle in the \
+             credentials Secret, or set insecureSkipTLSVerify there to \"true\""
         ),
         // Do not use the text of the error itself: it contains the URL, which may include an upload ticket.
         None if error.is_timeout() => format!("{whom} cannot be reached: no answer in time"),

@@ -31,6 +31,7 @@ use tracing::Instrument;
 use url::Url;
 
 use crate::metrics::{MetricsRegistry, SiteMetrics};
+pub use http::{UNTRUSTED, authority, presented_certificate};
 pub use login::{Account, Grant, Login};
 pub use rate_limiter::Rate;
 use rate_limiter::RateLimiter;
@@ -296,7 +297,7 @@ impl Vrm {
 
     /// Checks that a host can be reached for uploads and that its certificate is trusted. Any HTTP response is a success.
     pub async fn connect_to_host(&self, address: &str, port: u16) -> Result<(), MachineError> {
-        let host = if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") };
+        let host = authority(address, port);
         let answer = self.http.get(format!("{}://{host}/", self.base.scheme())).send().await;
         answer.map(drop).map_err(|error| http::unreachable(&format!("host {host}"), &error))
     }

@@ -1,5 +1,7 @@
 //! Tests of the command `check`.
 
+use std::{fs, process::Command};
+
 use dcs_adapter::check::{Finding, Severity, findings};
 use serde_json::{Value, json};
 use url::Url;
@@ -16,6 +18,7 @@ fn site(clusters: Value, hosts: Value) -> impl Fn(&Call) -> Option<Reply> + Send
         let list = |name: &str, items: &Value| Some(call.page(name, items.as_array().unwrap()));
         match call.path.rsplit('/').next().unwrap_or_default() {
             "vms" => list("vms", &json!([named("urn:sites:S:vms:i-1", "node-1.36")])),
+            "i-1" => Some(Reply::json(json!({"name": "node-1.36", "params": {"cdromSequenceNum": "1003"}}))),
             "clusters" => Some(Reply::json(json!({"clusters": clusters}))),
             "1" => Some(Reply::json(clusters[0].clone())),
             "2" => Some(Reply::json(clusters[1].clone())),
@@ -80,4 +83,33 @@ async fn reports_the_rights_of_the_user() {
         assert!(severity == expected && text.contains(role), "{text}");
         assert!(message(&found, "login").1.ends_with("valid for 90 s"));
     }
+}
+
+#[tokio::test]
+async fn prints_presented_certificates_as_a_bundle() {
+    let host = Stub::with_tls(|_| None).await;
+    let stub = Stub::with_tls(site(json!([]), json!([{"name": "host-1", "ip": "localhost"}]))).await;
+    let folder = tempfile::tempdir().unwrap();
+    let run = async |bundle: &str, output: &str| {
+        let secret = folder.path().join("secret.json");
+        let values = json!({"endpoint": stub.url, "authUser": "capi", "authKey": "key", "caBundle": bundle});
+        fs::write(&secret, json!({"kind": "Secret", "stringData": values}).to_string()).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_basalt-dcs-adapter"));
+        command.args(["check", "--output", output, "--upload-port", host.url.rsplit(':').next().unwrap()]).arg(secret);
+        String::from_utf8(tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap().stdout).unwrap()
+    };
+    let bundle_of = |output: String| serde_json::from_str::<Value>(&output).unwrap()["caBundle"].take();
+
+    let text = run("", "text").await;
+    let der = &dcs_adapter::vrm::certificates(&stub.certificate).unwrap()[0];
+    let fingerprint = hex::encode_upper(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, der));
+    assert!(text.contains(&stub.certificate) && text.replace(':', "").contains(&fingerprint), "{text}");
+    assert_eq!(stub.logins(), 0, "the password is not sent to a site that is not trusted");
+
+    let first = bundle_of(run("", "json").await);
+    let second = bundle_of(run(first.as_str().unwrap(), "json").await);
+    let second = second.as_str().unwrap();
+    assert!(second.contains(&stub.certificate) && second.contains(&host.certificate), "{second}");
+    assert!(host.calls(|call| call.headers.contains_key("X-Auth-Token")).is_empty());
+    assert_eq!(bundle_of(run(second, "json").await), Value::Null, "the site and its host are trusted");
 }

@@ -263,3 +263,19 @@ async fn uploads_without_file_list() {
     };
     seen(service.delete_boot_media(Request::new(request)).await).unwrap();
 }
+
+#[tokio::test]
+async fn refused_file_list_names_the_share_and_does_not_block_deletion() {
+    for (code, is_deleted) in [("10000012", true), ("19999999", false)] {
+        let stub = Stub::start(move |call| call.path.contains("/datastores/").then(|| Reply::refusal(400, code))).await;
+        let (service, session) = at(&stub).await;
+        let error = put(&service, &session).await.unwrap_err();
+        assert!(error.message.contains("set mediaShare"), "{error}");
+        let (path, datastore_urn) = ("node-1.iso".into(), "urn:sites:S:datastores:8".into());
+        let request = v1::DeleteBootMediaRequest { session, path, datastore_urn, owner: None };
+        match seen(service.delete_boot_media(Request::new(request)).await) {
+            Ok(deleted) => assert!(is_deleted && deleted.unlisted),
+            Err(error) => assert!(!is_deleted && error.message.contains("set mediaShare"), "{error}"),
+        }
+    }
+}

@@ -1,5 +1,7 @@
 //! `basalt-dcs-adapter check --create`: creates a VM as the controller does, and deletes it.
 
+mod boot_data;
+mod guest;
 mod removal;
 mod steps;
 
@@ -18,6 +20,7 @@ use tokio::{
 use tokio_stream::StreamExt;
 use tonic::{Request, Response, Status};
 
+pub use self::{boot_data::BootFormat, guest::GuestOptions};
 use super::{Finding, Severity, TrialOptions};
 use crate::{
     inventory,
@@ -63,7 +66,7 @@ pub async fn run(
         }
     };
     trial.is_started = true;
-    let created = trial.create(&plan).await;
+    let created = trial.create(&plan, &options.guest).await;
     if let Err(error) = &created {
         trial.fail(error);
     }
@@ -115,8 +118,12 @@ fn owner() -> v1::Owner {
 impl<R: FnMut(Finding)> Trial<'_, R> {
     fn begin(&mut self, subject: &'static str) -> Result<(), MachineError> {
         (self.subject, self.since) = (subject, Instant::now());
+        self.check_interruption()
+    }
+
+    fn check_interruption(&self) -> Result<(), MachineError> {
         if self.interrupted.is_finished() {
-            return Err(MachineError::new(Reason::Conflict, "not tried, because the check was interrupted"));
+            return Err(MachineError::new(Reason::Conflict, "not finished, because the check was interrupted"));
         }
         Ok(())
     }
@@ -162,6 +169,12 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         let datastore_urn = placement.datastore_urns.first().cloned().unwrap_or_default();
         let disk =
             v1::DiskSpec { sequence: 1, system: true, size_gib: needed_gib, datastore_urn, ..v1::DiskSpec::default() };
+        let mut nics = Vec::new();
+        if let Some(name) = &options.port_group {
+            let groups = inventory::port_groups(&site).await?;
+            let group = inventory::select("--port-group", Some(name), groups, |found| &found.name)?;
+            nics.push(v1::NicSpec { port_group_urn: group.urn });
+        }
         let plan = v1::CreateMachineRequest {
             session,
             attempt: uuid::Uuid::new_v4().to_string(),
@@ -173,11 +186,13 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             cpus: template.cpus,
             memory_mib: template.memory_mib,
             disks: vec![disk],
+            nics,
             ..v1::CreateMachineRequest::default()
         };
         self.remove(&plan, false).await?;
+        self.check_address(&options.guest).await?;
         let message = format!(
-            "creating VM {NAME} from {}, with {} CPUs, {} MiB and its NICs; it is deleted in any case",
+            "creating VM {NAME} from {}, with {} CPUs and {} MiB; it is deleted in any case",
             template.name, plan.cpus, plan.memory_mib
         );
         (self.report)(Finding::new(Severity::Ok, "VM template", message));

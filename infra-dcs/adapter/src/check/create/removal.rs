@@ -106,7 +106,10 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         let request = v1::DeleteBootMediaRequest { session, path, datastore_urn, owner: Some(owner()) };
         let deleted = seen(self.service.delete_boot_media(Request::new(request)).await)?;
         if self.is_started && deleted.unlisted {
-            self.warn(format!("the site does not list files; delete {MEDIA} there"));
+            self.warn(format!(
+                "the site does not list files, so boot media with their credentials remain; delete {MEDIA} there, and \
+                 set mediaShare in the Secret"
+            ));
         } else if self.is_started {
             self.end("");
         }

@@ -8,15 +8,19 @@ use dcs_proto::{
 };
 use tonic::Request;
 
-use super::{Finding, MEDIA, Trial, VOLUMES, datastore, owner, seen};
+use super::{Finding, GuestOptions, MEDIA, Trial, VOLUMES, boot_data, datastore, owner, seen};
 use crate::{inventory, profile::Feature};
 
 impl<R: FnMut(Finding)> Trial<'_, R> {
     /// Creates and starts the VM, in the order of the controller.
-    pub(super) async fn create(&mut self, plan: &v1::CreateMachineRequest) -> Result<(), MachineError> {
+    pub(super) async fn create(
+        &mut self,
+        plan: &v1::CreateMachineRequest,
+        guest: &GuestOptions,
+    ) -> Result<(), MachineError> {
         let (service, session) = (self.service, self.session.clone());
-        let path = self.store_medium(datastore(plan)).await?;
-        let vm = self.clone_vm(plan, &path).await?;
+        let vm = self.clone_vm(plan).await?;
+        let path = self.store_medium(datastore(plan), guest, &vm).await?;
         self.grow_disk(plan, &vm).await?;
         self.move_to_folder(plan, &vm).await?;
         match self.add_volume(plan, &vm.urn, VOLUMES[0]).await {
@@ -28,20 +32,15 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         let attach = v1::AttachBootMediaRequest {
             session: session.clone(),
             machine_urn: vm.urn.clone(),
-            path: path.clone(),
+            path,
             owner: Some(owner()),
             ..v1::AttachBootMediaRequest::default()
         };
-        let mut attaches_late = false;
-        if vm.boot_media == path {
-            self.end(", together with the clone");
-        } else {
-            match self.finish(service.attach_boot_media(Request::new(attach.clone())).await).await {
-                Err(error) if error.is_about(RUNNING_DRIVE) => attaches_late = true,
-                attached => drop(attached?),
-            }
-            self.end(if attaches_late { ", refused: the VM must run" } else { ", before the start" });
-        }
+        let attaches_late = match self.finish(service.attach_boot_media(Request::new(attach.clone())).await).await {
+            Err(error) if error.is_about(RUNNING_DRIVE) => true,
+            attached => attached.map(|_| false)?,
+        };
+        self.end(if attaches_late { ", refused: the VM must run" } else { ", before the start" });
 
         self.begin("start VM")?;
         let start = v1::PowerOnRequest {
@@ -57,6 +56,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             self.finish(service.attach_boot_media(Request::new(attach)).await).await?;
             self.end(", while the VM is running");
         }
+        self.wait_for_guest(guest, &vm.urn).await?;
         match self.add_volume(plan, &vm.urn, VOLUMES[1]).await {
             Ok(()) => self.end(", while the VM is running"),
             Err(error) => self.warn(format!("disks that are added to a pool entry may need a new machine: {error}")),
@@ -70,10 +70,15 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
     }
 
     /// Stores the boot medium, and returns its path. An error names the way that the site needs instead.
-    async fn store_medium(&mut self, datastore_urn: String) -> Result<String, MachineError> {
+    async fn store_medium(
+        &mut self,
+        datastore_urn: String,
+        guest: &GuestOptions,
+        vm: &v1::Machine,
+    ) -> Result<String, MachineError> {
         const STEP: &str = "store medium";
         self.begin(STEP)?;
-        let error = match self.put_medium(&datastore_urn).await {
+        let error = match self.put_medium(&datastore_urn, guest.medium(vm)?).await {
             Ok(path) => {
                 self.end(&format!(", as {path}"));
                 return Ok(path);
@@ -98,7 +103,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         let session = self.service.sessions.get(&self.session)?;
         let all = inventory::datastores(&session, &[]).await?;
         for store in all.into_iter().filter(|store| store.urn != refused && store.status == "NORMAL") {
-            let stored = self.put_medium(&store.urn).await;
+            let stored = self.put_medium(&store.urn, boot_data::empty()).await;
             if !stored.as_ref().is_err_and(|error| error.is_about(UPLOAD_DATASTORE)) {
                 self.remove_medium(store.urn).await?;
                 return stored.map(|_| Some(store.name));
@@ -108,23 +113,24 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         Ok(None)
     }
 
-    async fn put_medium(&mut self, datastore_urn: &str) -> Result<String, MachineError> {
+    async fn put_medium(
+        &mut self,
+        datastore_urn: &str,
+        content: v1::PutBootMediaRequest,
+    ) -> Result<String, MachineError> {
         let request = v1::PutBootMediaRequest {
             session: self.session.clone(),
             datastore_urn: datastore_urn.to_owned(),
-            format: v1::MediaFormat::ConfigDrive.into(),
-            user_data: b"#cloud-config\n".to_vec(),
             file_name: MEDIA.to_owned(),
-            ..v1::PutBootMediaRequest::default()
+            ..content
         };
         Ok(seen(self.service.put_boot_media(Request::new(request)).await)?.path)
     }
 
     /// Clones the VM, and checks that it would be found again after a lost response.
-    async fn clone_vm(&mut self, plan: &v1::CreateMachineRequest, media: &str) -> Result<v1::Machine, MachineError> {
+    async fn clone_vm(&mut self, plan: &v1::CreateMachineRequest) -> Result<v1::Machine, MachineError> {
         self.begin("clone VM")?;
-        let request = v1::CreateMachineRequest { boot_media_path: media.to_owned(), ..plan.clone() };
-        let urn = self.finish(self.service.create_machine(Request::new(request)).await).await?.entity_urn;
+        let urn = self.finish(self.service.create_machine(Request::new(plan.clone())).await).await?.entity_urn;
         self.end("");
 
         self.begin("find VM")?;
@@ -210,7 +216,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         Err(MachineError::new(Reason::Unsupported, format!("the VM does not have {name} in slot {sequence}")))
     }
 
-    async fn read_vm(&mut self, urn: &str) -> Result<v1::Machine, MachineError> {
+    pub(super) async fn read_vm(&mut self, urn: &str) -> Result<v1::Machine, MachineError> {
         let request = v1::GetMachineRequest { session: self.session.clone(), urn: urn.to_owned() };
         seen(self.service.get_machine(Request::new(request)).await)
     }
