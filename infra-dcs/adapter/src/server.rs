@@ -53,6 +53,8 @@ enum Command {
     /// With an unused address, --create also proves that the VM template reads its boot medium:
     ///
     ///   basalt-dcs-adapter check secret.yaml --create --address 10.0.1.99 --mask 24 --gateway 10.0.1.1
+    ///
+    /// If a certificate is not trusted, the presented ones are printed with their fingerprints, as a value for caBundle.
     #[command(verbatim_doc_comment)]
     Check {
         #[command(flatten)]

@@ -104,7 +104,7 @@ pub fn is_virtualised(storage_type: &str) -> bool {
 pub struct Share {
     /// `//host/share` for CIFS, `host:/directory` for NFS.
     pub address: String,
-    /// Directory on this machine.
+    /// Directory on this machine. Imported VM templates keep using their disk in it.
     pub directory: PathBuf,
     /// User name for CIFS. Default: none.
     #[serde(default)]
