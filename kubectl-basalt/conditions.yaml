@@ -359,7 +359,7 @@ DCSMachine:
     BootFailed:
       waits: user
       cause: The guest reports a failure while it boots.
-      cure: Read the console output in the message, correct the KubeadmConfig or the VM template, and delete the Machine.
+      cure: Read the error in the message, correct the KubeadmConfig, the disks or the VM template, and delete the Machine.
     NodeNotJoined:
       waits: user
       cause: The VM runs, but its node has not joined the cluster.

@@ -16,29 +16,61 @@ pub struct Network(Vec<Nic>);
 #[derive(Clone, Debug, Deserialize, Serialize)]
 struct Nic {
     mac: String,
+    /// Its `interface` is the name of the NIC.
     profile: Profile,
 }
 
 /// Configuration of a NIC.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Profile {
-    /// Name of the NIC, for example `eth0`.
+    /// Name that the NIC must have, for example `ens3`; empty for any.
     pub interface: String,
+    /// MAC address that the NIC must have.
+    pub mac: Option<String>,
     pub addresses: Vec<IpNet>,
+    /// Gateway of IPv4, else that of IPv6.
     pub gateway: Option<IpAddr>,
+    /// Metric of the route through the gateway.
+    pub metric: Option<u32>,
+}
+
+impl Profile {
+    /// Adds a default route, whose gateway must be reachable from the addresses that were added before.
+    fn add_gateway(&mut self, gateway: IpAddr, metric: Option<u32>) -> Result<(), String> {
+        let is_link_local = matches!(gateway, IpAddr::V6(gateway) if gateway.is_unicast_link_local());
+        if !is_link_local && !self.addresses.iter().any(|address| address.contains(&gateway)) {
+            return Err(format!("the gateway {gateway} is outside all networks of its NIC"));
+        }
+        if self.gateway.is_none() {
+            (self.gateway, self.metric) = (Some(gateway), metric);
+        }
+        Ok(())
+    }
 }
 
 impl Network {
-    /// Configures the NICs of a VM. A profile without its NIC is an error.
+    /// Configures the NICs of a VM, which have predictable names. Each profile needs a NIC of its own, and gateways need
+    /// an order.
     pub fn new(nics: &[GuestNic], profiles: Vec<Profile>) -> Result<Self, String> {
-        let mut configured = Vec::new();
+        let name = |nic: &GuestNic| format!("ens{}", nic.index + 3);
+        let mut configured: Vec<Nic> = Vec::new();
         for profile in profiles {
-            let name = &profile.interface;
-            let nic = nics.iter().find(|nic| format!("eth{}", nic.index) == *name);
-            let nic = nic.ok_or_else(|| format!("the machine has {} NICs, and none is {name}", nics.len()))?;
-            let is_reached = |gateway: IpAddr| profile.addresses.iter().any(|address| address.contains(&gateway));
-            if let Some(gateway) = profile.gateway.filter(|gateway| !is_reached(*gateway)) {
-                return Err(format!("the gateway {gateway} is outside all networks of {name}"));
+            let fits = |nic: &&GuestNic| {
+                (profile.interface.is_empty() || profile.interface == name(nic))
+                    && profile.mac.as_ref().is_none_or(|mac| mac.eq_ignore_ascii_case(&nic.mac))
+            };
+            let wanted = profile.mac.as_ref().unwrap_or(&profile.interface);
+            let nic = nics.iter().find(fits);
+            let nic = nic.ok_or_else(|| format!("the machine has {} NICs, and none is {wanted}", nics.len()))?;
+            let profile = Profile { interface: name(nic), ..profile };
+            let route = |profile: &Profile| profile.gateway.map(|gateway| (gateway.is_ipv4(), profile.metric));
+            for Nic { profile: other, .. } in &configured {
+                if other.interface == profile.interface {
+                    return Err(format!("{} has two profiles", profile.interface));
+                }
+                if route(other).is_some() && route(other) == route(&profile) {
+                    return Err(format!("the gateways of {} and {} have no order", other.interface, profile.interface));
+                }
             }
             configured.push(Nic { mac: nic.mac.to_ascii_lowercase(), profile });
         }
@@ -51,10 +83,10 @@ impl Network {
         all.flat_map(|nic| nic.profile.addresses.iter().map(|address| (nic.mac.clone(), address.addr()))).collect()
     }
 
-    /// The address on the default route; without a route, the first.
+    /// The address on the preferred default route; without a route, the first.
     pub fn main_address(&self) -> Option<IpAddr> {
         let mut nics: Vec<&Profile> = self.0.iter().map(|nic| &nic.profile).collect();
-        nics.sort_by_key(|profile| profile.gateway.is_none());
+        nics.sort_by_key(|profile| (profile.gateway.is_none(), profile.metric));
         nics.iter().flat_map(|profile| &profile.addresses).next().map(IpNet::addr)
     }
 

@@ -8,6 +8,7 @@ pub const EFFECTS: &[&str] = &[
     "vrm-clone",
     "vrm-start",
     "vrm-stop",
+    "vrm-reset",
     "vrm-delete",
     "vrm-grow-disk",
     "vrm-move",

@@ -56,6 +56,15 @@ pub struct Args {
     /// Time to wait for the guest of a deleted machine to shut down before its VM is powered off
     #[arg(long, env = "VM_STOP_TIMEOUT", default_value = "5m", value_parser = manager::cli::duration, value_name = "DURATION")]
     vm_stop_timeout: Duration,
+    /// Container image with keepalived and curl for new clusters whose load balancer has the type internal and no image
+    #[arg(long, env = "LOAD_BALANCER_IMAGE", value_parser = image_name, value_name = "IMAGE")]
+    load_balancer_image: Option<String>,
+}
+
+/// Accepts the characters that `image` of a load balancer may have.
+fn image_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.chars().all(|character| character.is_ascii_alphanumeric() || "._:/@-".contains(character));
+    is_valid.then(|| text.to_owned()).ok_or("must be the name of an image, such as registry.example.com/keepalived:2")
 }
 
 /// Commands that do not run the controllers.
@@ -93,6 +102,15 @@ pub struct Concurrency {
     pub clusters: usize,
 }
 
+/// Defaults for settings that objects can override.
+#[derive(Clone, Debug)]
+pub struct Defaults {
+    /// Time that the guest of a deleted machine has to shut down.
+    pub stop_timeout: Duration,
+    /// Image of the static pod that serves a virtual address.
+    pub load_balancer_image: Option<String>,
+}
+
 /// Runs the provider until it receives a termination signal, or another command.
 pub async fn run(args: Args) -> Result<(), TakeoverError> {
     let mut manager = Manager::new(args.manager, IDENTITY).await?;
@@ -101,7 +119,8 @@ pub async fn run(args: Args) -> Result<(), TakeoverError> {
     }
     let concurrency = Concurrency { machines: args.dcsmachine_concurrency, clusters: args.dcscluster_concurrency };
     let sites = Sites::at_socket(args.adapter_socket);
-    register(&mut manager, &sites, concurrency, args.vm_stop_timeout);
+    let load_balancer_image = args.load_balancer_image.filter(|image| !image.is_empty());
+    register(&mut manager, &sites, concurrency, &Defaults { stop_timeout: args.vm_stop_timeout, load_balancer_image });
     manager.metrics().include_sidecar(move || {
         let sites = sites.clone();
         Box::pin(async move { sites.adapter_metrics().await })
@@ -109,15 +128,14 @@ pub async fn run(args: Args) -> Result<(), TakeoverError> {
     Ok(manager.run().await?)
 }
 
-/// Adds the controllers and webhooks of this provider to a manager. `stop_timeout` is the time that the guest of a
-/// deleted machine has to shut down.
-pub fn register(manager: &mut Manager, sites: &Sites, concurrency: Concurrency, stop_timeout: Duration) {
+/// Adds the controllers and webhooks of this provider to a manager.
+pub fn register(manager: &mut Manager, sites: &Sites, concurrency: Concurrency, defaults: &Defaults) {
     let caches = Caches::new(manager);
     let management = Arc::new(ManagementCluster::new(manager.client()));
 
-    let reconciler = MachineReconciler::new(manager, &caches, sites, &management, stop_timeout);
+    let reconciler = MachineReconciler::new(manager, &caches, sites, &management, defaults.clone());
     let machines = machine::register(manager, &caches, reconciler, concurrency.machines);
-    let reconciler = RemediationReconciler::new(manager, &caches, stop_timeout);
+    let reconciler = RemediationReconciler::new(manager, &caches, defaults.stop_timeout);
     remediation::register(manager, &caches, reconciler, concurrency.clusters);
     let reconciler = TemplateReconciler::new(manager, &caches, sites);
     template::register(manager, &caches, reconciler, concurrency.clusters);
@@ -129,7 +147,7 @@ pub fn register(manager: &mut Manager, sites: &Sites, concurrency: Concurrency, 
     let reconciler = PoolReconciler::new(manager, &caches, disks);
     let pools = pool::register(manager, &caches, reconciler, concurrency.clusters);
 
-    manager.webhooks(webhooks::routes(&caches));
+    manager.webhooks(webhooks::routes(&caches, defaults.load_balancer_image.is_some()));
     metrics::register(manager, &caches);
     sites.on_task_end(move |task| {
         caches.machines_of_task(task).iter().for_each(|machine| machines.enqueue(ObjectKey::of(&**machine)));

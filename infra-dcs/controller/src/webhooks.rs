@@ -20,7 +20,8 @@ use crate::{
 const TOPOLOGY_DRY_RUN: &str = "topology.cluster.x-k8s.io/dry-run";
 
 /// Returns the webhooks of this provider. The caches are used to validate objects against each other.
-pub fn routes(caches: &Caches) -> Webhooks {
+/// `has_load_balancer_image` is whether the provider has a default image for virtual addresses.
+pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
     let (pools, clusters, others) = (caches.pools.clone(), caches.infras.clone(), caches.pools.clone());
     Webhooks::default()
         .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcscluster", move |request| {
@@ -28,7 +29,10 @@ pub fn routes(caches: &Caches) -> Webhooks {
                 let (old, new) = objects::<DCSCluster>(request)?;
                 let pools = pools.all();
                 let taken = related_objects::cluster_address(old.as_ref(), &new, pools.iter().map(AsRef::as_ref));
-                with_errors(validation::cluster(old.as_ref(), &new), taken)
+                let mut warnings = with_errors(validation::cluster(old.as_ref(), &new), taken)?;
+                let balancer = &new.spec.control_plane_load_balancer;
+                warnings.extend(validation::missing_image(balancer, has_load_balancer_image));
+                Ok(warnings)
             })
         })
         .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsclustertemplate", |request| {

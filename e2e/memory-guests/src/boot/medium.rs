@@ -6,6 +6,8 @@ use guest_platform::iso::Medium;
 use serde::Deserialize;
 use serde_json::Value;
 
+const USER_DATA: &str = "openstack/latest/user_data";
+
 /// What the first boot reads.
 pub enum Source {
     Ignition(Vec<u8>),
@@ -46,6 +48,8 @@ pub(super) fn source(medium: &Medium) -> Result<Source, String> {
     };
     match medium.label.to_ascii_lowercase().as_str() {
         "ignition" => file("ignition/config.ign").map(Source::Ignition),
+        // The guests stand for images with Ignition and for those with cloud-init, of which only the first read JSON.
+        "config-2" if file(USER_DATA)?.starts_with(b"{") => file(USER_DATA).map(Source::Ignition),
         "config-2" => {
             let wrong = |_| "meta_data.json is invalid; it needs uuid and hostname";
             let meta_data: Value = serde_json::from_slice(&file("openstack/latest/meta_data.json")?).map_err(wrong)?;
@@ -54,7 +58,7 @@ pub(super) fn source(medium: &Medium) -> Result<Source, String> {
                 instance: uuid,
                 hostname,
                 meta_data,
-                user_data: file("openstack/latest/user_data")?,
+                user_data: file(USER_DATA)?,
                 network: file("openstack/latest/network_data.json")?,
             }))
         }

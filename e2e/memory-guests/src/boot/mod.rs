@@ -84,7 +84,8 @@ fn first_boot(source: &Source, files: &Files, nics: &[GuestNic], console: &Conso
         Source::CloudInit(drive) => {
             let commands =
                 cloud_config::apply(drive, files, console).map_err(|reason| format!("cloud-init: {reason}"))?;
-            (drive.hostname.clone(), network_data::profiles(&drive.network)?, vec![("runcmd".to_owned(), commands)])
+            let profiles = [network_data::profiles(&drive.network)?, keyfile::profiles(files)?].concat();
+            (drive.hostname.clone(), profiles, vec![("runcmd".to_owned(), commands)])
         }
     };
     if hostname.is_empty() {

@@ -2,11 +2,12 @@ use std::cell::RefCell;
 
 use dcs_controller::{
     api::{
-        machine::{DiskSpec, NetworkConfig},
+        machine::{BootMediaLayout, DiskSpec, NetworkConfig},
         pool::Nic,
     },
     guest as controller,
 };
+use dcs_proto::v1;
 use kubeadm::{
     api::spec::KubeadmConfigSpec,
     userdata::{self, KubeadmCommand},
@@ -30,7 +31,7 @@ impl Vm {
     }
 
     fn boot(&self, medium: Option<&Medium>) -> Result<(Machine, Option<Command>), String> {
-        let nic = |index| GuestNic { index, mac: format!("28:6e:d4:00:00:0{index}"), port_group: "pg".to_owned() };
+        let nic = |index| GuestNic { index, mac: mac(index), port_group: "pg".to_owned() };
         let mut machine = boot(&self.files, &[nic(0), nic(1)], medium, &self.console)?;
         let command = machine.take_command(&self.files)?;
         Ok((machine, command))
@@ -40,6 +41,10 @@ impl Vm {
         while self.output.borrow_mut().try_recv().is_ok() {}
         self.console.tail(1000).join("\n")
     }
+}
+
+fn mac(index: u32) -> String {
+    format!("28:6e:d4:00:00:0{index}")
 }
 
 fn medium(label: &str, files: Vec<(&str, Vec<u8>)>) -> Medium {
@@ -75,13 +80,20 @@ fn bootstrap_data(format: &str, run: KubeadmCommand) -> Vec<u8> {
 
 /// The medium with a document as the bootstrap provider and the DCS controller render it.
 fn rendered(format: &str, instance: &str, run: KubeadmCommand) -> Medium {
-    let second = Nic { ip: Some("192.168.7.11".into()), mask: Some("24".into()), ..Nic::default() };
+    rendered_in(BootMediaLayout::default(), format, instance, run)
+}
+
+fn rendered_in(layout: BootMediaLayout, format: &str, instance: &str, run: KubeadmCommand) -> Medium {
+    let gateway = Some("192.168.7.1".into());
+    let second = Nic { ip: Some("192.168.7.11".into()), mask: Some("24".into()), gateway, ..Nic::default() };
+    let nic = |sequence| v1::Nic { sequence, mac: mac(sequence), ..v1::Nic::default() };
     let network = NetworkConfig {
         ip: Some("10.77.1.1".into()),
         mask: Some("16".into()),
         gateway: Some("10.77.0.1".into()),
         dns: Some("10.77.0.1;10.77.0.2".into()),
         ipv6: Some("fd00::11".into()),
+        ipv6_gateway: Some("fe80::1".into()),
         addition_nic: vec![second],
         ..NetworkConfig::default()
     };
@@ -100,17 +112,19 @@ fn rendered(format: &str, instance: &str, run: KubeadmCommand) -> Medium {
         instance,
         hostname: "node-1",
         network: &network,
+        nics: &[nic(0), nic(1)],
         disks: &disks,
         kubelet: Some(&certificate),
         encryption: Some("generated"),
         load_balancer: None,
         format: controller::Format::parse(Some(format)).unwrap(),
+        layout,
         value: &bootstrap_data(format, run),
     };
     let data = controller::render(&input).unwrap();
-    match data.format {
-        controller::Format::Ignition => medium("ignition", vec![("ignition/config.ign", data.user_data)]),
-        controller::Format::CloudConfig => {
+    match data.layout {
+        BootMediaLayout::Ignition => medium("ignition", vec![("ignition/config.ign", data.user_data)]),
+        BootMediaLayout::ConfigDrive => {
             let files = vec![
                 ("openstack/latest/user_data", data.user_data),
                 ("openstack/latest/meta_data.json", data.meta_data),
@@ -145,7 +159,12 @@ fn boots_documents_of_the_providers_in_both_formats() {
         let (command, console) = (command.unwrap(), vm.console());
         assert_eq!((command.arguments[0].as_str(), machine.hostname.as_str()), ("init", "node-1"));
         let config = configuration(&vm, &command);
-        assert!(config.contains("node-ip: 10.77.1.1") && config.contains("provider-id: dcs://c1-cp-x7k2p"), "{config}");
+        assert!(
+            config.contains("node-ip: \"10.77.1.1\"") && config.contains("provider-id: dcs://c1-cp-x7k2p"),
+            "{config}"
+        );
+        assert!(config.contains("advertiseAddress"), "{config}");
+        assert_eq!(machine.network.main_address(), Some([10, 77, 1, 1].into()));
         let addresses: Vec<_> = machine.network.addresses().iter().map(|(_, address)| address.to_string()).collect();
         assert_eq!(addresses, ["10.77.1.1", "fd00::11", "192.168.7.11"], "{console}");
         for (path, start) in [
@@ -168,6 +187,31 @@ fn boots_documents_of_the_providers_in_both_formats() {
         let command = vm.boot(Some(&medium)).unwrap().1.unwrap();
         assert_eq!(command.arguments[0], "join");
         assert!(configuration(&vm, &command).contains("kind: JoinConfiguration"));
+    }
+}
+
+#[test]
+fn boots_ignition_from_config_drive() {
+    let medium = rendered_in(BootMediaLayout::ConfigDrive, "ignition", "", init());
+    assert_eq!(medium.label, "config-2");
+    assert_eq!(Vm::new().boot(Some(&medium)).unwrap().1.unwrap().step, "kubeadm.service");
+}
+
+#[test]
+fn rejects_profiles_without_a_nic_or_an_order() {
+    use crate::network::Profile;
+
+    let nics = [0, 1].map(|index| GuestNic { index, mac: mac(index), port_group: String::new() });
+    let gateway = Some([10, 0, 0, 1].into());
+    let of = |index| Profile { mac: Some(mac(index)), gateway, ..Profile::default() };
+    for (profiles, expected) in [
+        (vec![Profile { interface: "eth0".to_owned(), ..Profile::default() }], "none is eth0"),
+        (vec![of(2)], "none is 28:6e:d4:00:00:02"),
+        (vec![of(0), of(0)], "ens3 has two profiles"),
+        (vec![of(0), of(1)], "have no order"),
+    ] {
+        let reason = Network::new(&nics, profiles).unwrap_err();
+        assert!(reason.ends_with(expected), "{reason}");
     }
 }
 

@@ -90,8 +90,16 @@ struct Unit {
     mask: bool,
     #[serde(default)]
     contents: Option<String>,
-    #[serde(default, rename = "dropins")]
-    _drop_ins: Vec<DropIn>,
+    #[serde(default)]
+    dropins: Vec<DropIn>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DropIn {
+    name: String,
+    #[serde(default)]
+    contents: String,
 }
 
 checked_only! {
@@ -106,7 +114,6 @@ checked_only! {
     Filesystem { device, format, label, mount_options, options, path, uuid, wipe_filesystem }
     Directory { path, mode, overwrite, user, group }
     Link { path, target, hard, overwrite, user, group }
-    DropIn { name, contents }
 }
 
 /// Applies a document. Returns the commands of the enabled units, by unit.
@@ -171,7 +178,13 @@ fn commands(unit: &Unit) -> Result<String, String> {
     if !contents.lines().any(|line| line.trim() == "[Install]") {
         return Err(format!("unit {} is enabled but has no section [Install], so that it does not start", unit.name));
     }
-    let commands = contents.lines().filter(|line| line.starts_with("ExecStart"));
+    if let Some(dropin) = unit.dropins.iter().find(|dropin| dropin.name.rsplit('.').next() != Some("conf")) {
+        return Err(format!("systemd ignores the drop-in {}, whose name does not end in .conf", dropin.name));
+    }
+    let texts = [contents].into_iter().chain(unit.dropins.iter().map(|dropin| dropin.contents.as_str()));
+    let mut commands: Vec<_> = texts.flat_map(str::lines).filter(|line| line.starts_with("ExecStart")).collect();
+    commands.sort_by_key(|line| !line.starts_with("ExecStartPre"));
+    let commands = commands.into_iter();
     Ok(commands.filter_map(|line| Some(line.split_once('=')?.1.to_owned() + "\n")).collect())
 }
 
@@ -220,6 +233,7 @@ mod tests {
             ("/storage/files/0/mode", json!("secret"), "invalid syntax, or a value of the wrong type"),
             ("/storage/files/0/contents/source", json!("https://a"), "/a: only data: URLs are supported"),
             ("/systemd/units/0/contents", json!("[Service]"), "has no section [Install], so that it does not start"),
+            ("/systemd/units/0/dropins", json!([{"name": "a"}]), "does not end in .conf"),
             ("/ignition/version", json!("2.3.0"), "version \"2.3.0\" is not supported; use 3.3.0"),
         ] {
             let reason = rejected(pointer, value);

@@ -9,9 +9,9 @@ const FOLDER: &str = "/etc/NetworkManager/system-connections";
 /// Supported keys by section. `addressN` is supported too.
 const KEYS: [(&str, &str); 4] = [
     ("connection", "id uuid type interface-name autoconnect autoconnect-priority"),
-    ("ethernet", ""),
-    ("ipv4", "method dns never-default"),
-    ("ipv6", "method dns never-default"),
+    ("ethernet", "mac-address"),
+    ("ipv4", "method dns never-default route-metric"),
+    ("ipv6", "method dns never-default route-metric"),
 ];
 
 /// Reads the keyfiles of a machine.
@@ -50,7 +50,8 @@ fn parse(text: &str) -> Result<Profile, String> {
     if value("connection.type") != "ethernet" {
         return Err("connection.type must be ethernet".to_owned());
     }
-    let mut profile = Profile { interface: value("connection.interface-name").to_owned(), ..Profile::default() };
+    let (interface, mac) = (value("connection.interface-name").to_owned(), values.get("ethernet.mac-address").cloned());
+    let mut profile = Profile { interface, mac, ..Profile::default() };
     for family in ["ipv4", "ipv6"] {
         let is_address = |key: &String| key.starts_with(&format!("{family}.address"));
         let addresses: Vec<&String> =
@@ -68,7 +69,8 @@ fn parse(text: &str) -> Result<Profile, String> {
                 .push(address.parse().map_err(|_| format!("{address:?} is not an address with a prefix"))?);
             if let Some(gateway) = gateway {
                 let gateway = gateway.parse().map_err(|_| format!("the gateway {gateway:?} is not an address"))?;
-                profile.gateway.get_or_insert(gateway);
+                let metric = values.get(&format!("{family}.route-metric")).map(|text| text.parse()).transpose();
+                profile.add_gateway(gateway, metric.map_err(|_| format!("{family}.route-metric is not a number"))?)?;
             }
         }
     }
@@ -90,6 +92,7 @@ mod tests {
         for (from, to, expected) in [
             ("dns", "dnss", "unknown key \"dnss\" in section [ipv4]"),
             ("manual", "auto", "ipv4.method \"auto\" is not supported with 1 addresses"),
+            (",10.0.0.1", ",10.0.1.1", "the gateway 10.0.1.1 is outside all networks of its NIC"),
             ("/24", "", "\"10.0.0.2\" is not an address with a prefix"),
             ("type=ethernet", "type=bond", "connection.type must be ethernet"),
         ] {

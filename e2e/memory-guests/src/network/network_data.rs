@@ -22,7 +22,8 @@ struct NetworkData {
 #[serde(deny_unknown_fields)]
 struct Link {
     id: String,
-    name: String,
+    name: Option<String>,
+    ethernet_mac_address: Option<String>,
     #[serde(rename = "type")]
     kind: String,
     #[serde(rename = "mtu")]
@@ -39,6 +40,7 @@ struct Network {
     kind: String,
     ip_address: IpAddr,
     netmask: IpAddr,
+    gateway: Option<IpAddr>,
     #[serde(default)]
     routes: Vec<Route>,
     #[serde(default, rename = "dns_nameservers")]
@@ -52,6 +54,7 @@ struct Route {
     #[serde(rename = "netmask")]
     _netmask: IpAddr,
     gateway: IpAddr,
+    metric: Option<u32>,
 }
 
 /// Reads the document.
@@ -61,8 +64,14 @@ pub fn profiles(bytes: &[u8]) -> Result<Vec<Profile>, String> {
     if let Some(link) = links.iter().find(|link| link.kind != "phy") {
         return Err(wrong(format!("link {} has the type {:?}; only phy is supported", link.id, link.kind)));
     }
-    let mut profiles: Vec<_> =
-        links.iter().map(|link| Profile { interface: link.name.clone(), ..Profile::default() }).collect();
+    if let Some(link) = links.iter().find(|link| link.name.is_none() && link.ethernet_mac_address.is_none()) {
+        return Err(wrong(format!("link {} has neither a name nor a MAC address", link.id)));
+    }
+    let profile = |link: &Link| match link.ethernet_mac_address.clone() {
+        None => Profile { interface: link.name.clone().unwrap_or_default(), ..Profile::default() },
+        mac => Profile { mac, ..Profile::default() },
+    };
+    let mut profiles: Vec<_> = links.iter().map(profile).collect();
     for network in networks {
         let profile = links.iter().position(|link| link.id == network.link).and_then(|index| profiles.get_mut(index));
         let profile = profile.ok_or_else(|| wrong(format!("there is no link {:?}", network.link)))?;
@@ -71,8 +80,11 @@ pub fn profiles(bytes: &[u8]) -> Result<Vec<Profile>, String> {
         }
         let address = IpNet::with_netmask(network.ip_address, network.netmask);
         profile.addresses.push(address.map_err(|error| wrong(error.to_string()))?);
-        let default = network.routes.iter().find(|route| route.network.is_unspecified());
-        profile.gateway = profile.gateway.or(default.map(|route| route.gateway));
+        let defaults = network.routes.iter().filter(|route| route.network.is_unspecified());
+        let routes = defaults.map(|route| (route.gateway, route.metric));
+        for (gateway, metric) in network.gateway.map(|gateway| (gateway, None)).into_iter().chain(routes) {
+            profile.add_gateway(gateway, metric).map_err(wrong)?;
+        }
     }
     Ok(profiles)
 }

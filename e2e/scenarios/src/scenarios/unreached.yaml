@@ -16,20 +16,21 @@ extend-token: a machine that takes minutes to join
 hand-over-metadata: changed labels or annotations
 label-infrastructure: a template whose machines have labels of their own
 machine-adopt: a VM that an earlier process created but did not record
-machine-attach-media: a site that does not attach a medium to a clone
 machine-forget-entry: two machines that record one address
 machine-grow-disk: a system disk larger than the template's
 machine-move: a VM that the site did not create in its folder
 machine-next-attempt: a clone that failed
-machine-record-attached: a site that does not attach a medium to a clone
 machine-record-drive: a drive that accepts media only while the VM runs
 machine-record-growing: a system disk larger than the template's
 machine-record-missing: a VM that was deleted at the site
 machine-record-moved: a VM that the site did not create in its folder
 machine-record-progress: a clone that takes minutes
+machine-record-reset: a guest that starts before its medium is attached
+machine-reset: a guest that starts before its medium is attached
 machine-restart: a MachineHealthCheck that requests restarts
 machine-retain: a VM that is kept
 machine-warn: an error that a user must correct
+machine-record-attached.after: the next process finds the medium in the drive
 machine-record-created.after: the next process finds the VM
 machine-record-deleting.after: the next process finds the VM deleted
 machine-record-detached.after: the next process finds an empty drive
@@ -52,9 +53,9 @@ take-over-certificates: certificates that are owned by a KubeadmConfig
 template-own: a template whose owner reference was removed
 template-remove-finalizer: a template of the published provider
 vrm-adopt-volume: volumes of VMs of old templates
-vrm-attach-media: a site that does not attach a medium to a clone
 vrm-change-rule: a rule needs two control plane machines
 vrm-grow-disk: a system disk larger than the template's
 vrm-move: a VM that the site did not create in its folder
 vrm-mark-volume: volumes with wrong properties
+vrm-reset: a guest that starts before its medium is attached
 write-kubeadm-config: a changed version

@@ -82,7 +82,9 @@ pub(super) fn start(world: &mut World) -> Arc<Site> {
         Arc::new(move |manager, network| {
             let sites = Sites::with_transport(site::transport(&connected, network));
             let workers = Concurrency { machines: 10, clusters: 4 };
-            dcs_controller::register(manager, &sites, workers, Duration::from_secs(300));
+            let defaults =
+                dcs_controller::Defaults { stop_timeout: Duration::from_secs(300), load_balancer_image: None };
+            dcs_controller::register(manager, &sites, workers, &defaults);
         }),
     );
     site

@@ -13,7 +13,7 @@ use dcs_proto::{
     v1::{
         Console, CreateMachineRequest, DeleteMachineRequest, Disk, DiskSpec, FindMachinesRequest, FindMachinesResponse,
         GetConsoleRequest, GetMachineRequest, GrowDiskRequest, Machine, MoveMachineRequest, Nic, Owner,
-        PowerOffRequest, PowerOnRequest, PowerState, Task,
+        PowerOffRequest, PowerOnRequest, PowerState, ResetMachineRequest, Task,
     },
 };
 use reqwest::Method;
@@ -245,6 +245,7 @@ fn translate(vm: wire::Vm, boot_media: String) -> Machine {
         datastore_urn: disk.datastore_urn.unwrap_or_default(),
         independent: disk.indep_disk == Some(true) && disk.persistent_disk == Some(true),
         bus: disk.pci_type.unwrap_or_default(),
+        serial: disk.volume_uuid.unwrap_or_default(),
     };
     let nic = |nic: wire::Nic| Nic {
         addresses: addresses(&nic),
@@ -382,6 +383,14 @@ pub(super) async fn power_off(session: &Session, request: PowerOffRequest) -> Re
             if codes::is(&error, codes::NO_TOOLS) { error.about(GUEST_TOOLS, &request.urn) } else { error }
         },
     )
+}
+
+pub(super) async fn reset(session: &Session, request: ResetMachineRequest) -> Result<Task, MachineError> {
+    let machine = path_of(&request.urn)?;
+    check_owner(session, &machine, request.owner.as_ref()).await?;
+    let (path, body) = (format!("{machine}/action/reboot"), json!({"mode": "force"}));
+    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], Some(&body));
+    Ok(tasks::started(session, &fault::around("vrm-reset", sent).await?, &request.urn))
 }
 
 pub(super) async fn delete(session: &Session, request: DeleteMachineRequest) -> Result<Task, MachineError> {

@@ -110,6 +110,10 @@ impl MachineService for Service {
         answer!(self, request, machines::power_off)
     }
 
+    async fn reset_machine(&self, request: Request<v1::ResetMachineRequest>) -> Result<Response<v1::Task>, Status> {
+        answer!(self, request, machines::reset)
+    }
+
     async fn delete_machine(&self, request: Request<v1::DeleteMachineRequest>) -> Result<Response<v1::Task>, Status> {
         answer!(self, request, machines::delete)
     }

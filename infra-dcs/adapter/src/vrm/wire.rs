@@ -223,6 +223,7 @@ pub struct Memory {
 pub struct Disk {
     pub sequence_num: u32,
     pub volume_urn: Option<String>,
+    pub volume_uuid: Option<String>,
     pub disk_name: Option<String>,
     #[serde(rename = "quantityGB")]
     pub quantity_gb: u64,

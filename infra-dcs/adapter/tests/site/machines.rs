@@ -419,6 +419,25 @@ async fn treats_reached_state_as_done() {
 }
 
 #[tokio::test]
+async fn resets_without_shutting_down_the_guest() {
+    let stub = Stub::start(|call| call.is("POST", "/i-1/action/reboot").then(|| Reply::task(1))).await;
+    let (service, session) = at(&stub).await;
+    let request = v1::ResetMachineRequest { session, urn: "urn:sites:S:vms:i-1".into(), owner: None };
+    assert!(!seen(service.reset_machine(Request::new(request)).await).unwrap().id.is_empty());
+    assert_eq!(stub.calls(|call| call.is("POST", "reboot"))[0].body, json!({"mode": "force"}));
+}
+
+#[tokio::test]
+async fn reports_volume_uuid_as_serial_number() {
+    let mut entry = vm(ATTEMPT, "node-1", MARK);
+    entry["vmConfig"] = json!({"disks": [{"sequenceNum": 2, "volumeUuid": "a-uuid"}]});
+    let stub = Stub::start(move |call| listed(call, std::slice::from_ref(&entry))).await;
+    let (service, session) = at(&stub).await;
+    let request = v1::FindMachinesRequest { session, attempt: ATTEMPT.into(), ..v1::FindMachinesRequest::default() };
+    assert_eq!(seen(service.find_machines(Request::new(request)).await).unwrap().machines[0].disks[0].serial, "a-uuid");
+}
+
+#[tokio::test]
 async fn reads_console_output_if_supported() {
     let stub = Stub::start(|call| {
         call.is("POST", "/i-1/action/getConsoleOutput").then(|| Reply::json(json!({"output": "last words"})))

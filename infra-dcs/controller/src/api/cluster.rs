@@ -119,9 +119,10 @@ pub struct LoadBalancer {
     /// `type: internal` it must be an IPv4 address that no pool entry uses. A cluster with one control plane machine
     /// and no load balancer may use the IP address of that machine.
     pub host: String,
-    /// image is a container image with keepalived and curl. If it is set with `type: internal`, the provider adds a
-    /// static pod with this image to new control plane machines, which serves the virtual IP address. Once the
-    /// infrastructure is ready, it can be changed, but not added or removed. Ignored with `type: external`.
+    /// image is a container image with keepalived and curl. With `type: internal`, the provider adds a static pod with
+    /// this image to new control plane machines, which serves the virtual IP address. Defaults to the provider's flag
+    /// `--load-balancer-image`, except in clusters whose first machine was created without that pod or had its own.
+    /// Once the infrastructure is ready, it can be changed, but not added or removed. Ignored with `type: external`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^[A-Za-z0-9._:/@-]+$"))]
     pub image: Option<String>,
@@ -137,8 +138,7 @@ pub struct LoadBalancer {
     pub port: i32,
     /// type selects the component that serves the address. `external`: a load balancer that you operate; it forwards
     /// TCP connections to the control plane machines. `internal`: a virtual IP address that the control plane machines
-    /// serve themselves, by a static pod that the provider adds if `image` is set, or by one in the
-    /// KubeadmControlPlane's `files`.
+    /// serve themselves, by a static pod that the provider adds, or by one in the KubeadmControlPlane's `files`.
     #[serde(rename = "type")]
     pub type_: LoadBalancerType,
     /// vrid is the VRRP router ID of the virtual IP address, from 1 to 255, unique in its network. Required with

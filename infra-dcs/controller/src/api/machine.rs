@@ -33,6 +33,9 @@ use super::{Condition, FailureDomain, GROUP, Initialization, pool::Nic, schema};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct DCSMachineSpec {
+    /// bootMediaLayout selects where the guest finds boot data in the format `ignition`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub boot_media_layout: Option<BootMediaLayout>,
     /// ipHostPoolRef names the `DCSIpHostnamePool`, in the namespace of this object, from which the machine claims its
     /// IP address, host name and persistent disks. The machine waits while all entries of the pool are claimed. With
     /// `apiGroup` and `kind`, it names a pool of an IPAM provider of Cluster API instead.
@@ -73,6 +76,19 @@ impl DCSMachineSpec {
     pub fn stop_timeout(&self, default: Duration) -> Duration {
         self.stop_timeout_seconds.map_or(default, Duration::from_secs)
     }
+}
+
+/// bootMediaLayout selects where the guest finds boot data in the format `ignition`. `Ignition`, the default, is a CD
+/// with the label `ignition` and the file `ignition/config.ign`. `ConfigDrive` is a CD with the label `config-2` and the
+/// file `openstack/latest/user_data`, which Ignition reads on its platform `openstack`. Boot data for cloud-init is
+/// always on a config drive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum BootMediaLayout {
+    /// The label `ignition`, and the file `ignition/config.ign`.
+    #[default]
+    Ignition,
+    /// The label `config-2`, and the file `openstack/latest/user_data`.
+    ConfigDrive,
 }
 
 /// Kind of the pools that this provider manages.
@@ -357,6 +373,9 @@ pub struct NetworkConfig {
     /// ipv6 is the IPv6 address of the primary NIC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<String>,
+    /// ipv6Gateway is the IPv6 address of the default gateway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6_gateway: Option<String>,
     /// machineName is the name of the VM in DCS. If empty, the VM has the name of the `DCSMachine`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine_name: Option<String>,

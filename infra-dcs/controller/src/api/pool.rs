@@ -1,5 +1,6 @@
 //! `DCSIpHostnamePool`: IP addresses and host names for machines, and the disks that survive their VMs.
 
+use ipnet::Ipv6Net;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -77,6 +78,10 @@ pub struct PoolEntry {
     /// defaults to 64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<String>,
+    /// ipv6Gateway is the IPv6 address of the default gateway: a link-local address, or one in the subnet of `ipv6`.
+    /// Without it, the NIC has no IPv6 default route.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6_gateway: Option<String>,
     /// machineName is the name of the VM in DCS: 1 to 63 lower-case letters, digits and hyphens. Defaults to the name
     /// of the `DCSMachine`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -116,12 +121,18 @@ impl PoolEntry {
             hostname: self.hostname.clone(),
             ip: self.ip.clone(),
             ipv6: self.ipv6.clone(),
+            ipv6_gateway: self.ipv6_gateway.clone(),
             machine_name: self.machine_name.clone(),
             mask: self.mask.clone(),
             port_group_name: self.port_group_name.clone(),
             port_group_urn: self.port_group_urn.clone(),
         }
     }
+}
+
+/// Parses the field `ipv6`, whose prefix length defaults to 64.
+pub fn ipv6_subnet(text: &str) -> Option<Ipv6Net> {
+    text.parse().ok().or_else(|| Ipv6Net::new(text.parse().ok()?, 64).ok())
 }
 
 /// Nic is a NIC of the VM after the primary one.
@@ -135,8 +146,8 @@ pub struct Nic {
     /// needed to select a port group by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dv_switch_name: Option<String>,
-    /// gateway is the IPv4 address of a gateway in the subnet of `ip`. Leave it empty unless the node needs it: it may
-    /// replace the default route of the primary NIC.
+    /// gateway is the IPv4 address of a gateway in the subnet of `ip`. Default routes are preferred in the order of
+    /// their NICs, starting with the primary NIC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<String>,
     /// ip is the IPv4 address of the NIC. It must be in another subnet than the primary NIC. Without it, IPv4 is
@@ -147,6 +158,10 @@ pub struct Nic {
     /// 64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<String>,
+    /// ipv6Gateway is the IPv6 address of the default gateway: a link-local address, or one in the subnet of `ipv6`.
+    /// Without it, the NIC has no IPv6 default route.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6_gateway: Option<String>,
     /// mask is the prefix length of the subnet of `ip`, as a string from `1` to `32`, such as `"24"`. A dotted mask is
     /// not accepted. Required if `ip` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]

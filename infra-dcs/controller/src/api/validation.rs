@@ -19,13 +19,14 @@ use kubeadm::api::{
 use manager::webhook::FieldError;
 use serde::Serialize;
 
+pub use load_balancer::missing_image;
 pub use remediation::{remediation, remediation_template};
 
 use super::{
     DCSCluster, DCSClusterSpec, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineSpec, DCSMachineTemplate,
     cluster::LoadBalancerType,
     machine::{DiskSpec, Location, VmConfig},
-    pool::{PersistentDisk, PoolEntry},
+    pool::{PersistentDisk, PoolEntry, ipv6_subnet},
 };
 use crate::{disks::record, ip_claims};
 
@@ -187,6 +188,7 @@ pub fn machine(old: Option<&DCSMachine>, new: &DCSMachine) -> ValidationResult {
     if let Some(old) = old {
         let (before, after) = (&old.spec, &new.spec);
         for (field, same) in [
+            ("spec.bootMediaLayout", before.boot_media_layout == after.boot_media_layout),
             ("spec.vmTemplateName", before.vm_template_name == after.vm_template_name),
             ("spec.ipHostPoolRef", before.ip_host_pool_ref == after.ip_host_pool_ref),
             ("spec.vmConfig", before.vm_config == after.vm_config),
@@ -389,7 +391,9 @@ fn pool_alone(new: &DCSIpHostnamePool) -> (Errors, Vec<String>) {
         if entry.addition_nic.iter().any(|nic| nic.gateway.as_ref().is_some_and(|text| !text.is_empty()))
             && entry.gateway.is_some()
         {
-            warnings.push(format!("{path}.additionNic: a gateway may replace the default route of the primary NIC"));
+            warnings.push(format!(
+                "{path}.additionNic: a gateway adds a second default route, after that of the primary NIC"
+            ));
         }
     }
     (errors, warnings)
@@ -408,7 +412,7 @@ pub fn pool_deletion(old: &DCSIpHostnamePool) -> ValidationResult {
 
 fn pool_entry(entry: &PoolEntry, path: &str, errors: &mut Errors) {
     let subnet = address(entry.ip.as_ref(), entry.mask.as_ref(), entry.gateway.as_ref(), path, true, errors);
-    ipv6(entry.ipv6.as_ref(), path, errors);
+    ipv6(entry.ipv6.as_ref(), entry.ipv6_gateway.as_ref(), path, errors);
     dns_servers(entry.dns.as_ref(), path, errors);
     for (field, name) in [("hostname", &entry.hostname), ("machineName", &entry.machine_name)] {
         if let Some(name) = name
@@ -426,7 +430,7 @@ fn pool_entry(entry: &PoolEntry, path: &str, errors: &mut Errors) {
     for (index, nic) in entry.addition_nic.iter().enumerate() {
         let at = format!("{path}.additionNic[{index}]");
         let other = address(nic.ip.as_ref(), nic.mask.as_ref(), nic.gateway.as_ref(), &at, false, errors);
-        ipv6(nic.ipv6.as_ref(), &at, errors);
+        ipv6(nic.ipv6.as_ref(), nic.ipv6_gateway.as_ref(), &at, errors);
         dns_servers(nic.dns.as_ref(), &at, errors);
         if let (Some(primary), Some(other)) = (subnet, other)
             && primary.trunc() == other.trunc()
@@ -500,13 +504,21 @@ fn address(
     Some(subnet)
 }
 
-fn ipv6(address: Option<&String>, path: &str, errors: &mut Errors) {
+fn ipv6(address: Option<&String>, gateway: Option<&String>, path: &str, errors: &mut Errors) {
     if let Some(text) = address {
         let bare = text.split('/').next().unwrap_or_default();
         if bare.parse::<Ipv6Addr>().is_err() {
-            errors.add(format!("{path}.ipv6"), format!("{text:?} must be an IPv6 address"));
+            return errors.add(format!("{path}.ipv6"), format!("{text:?} must be an IPv6 address"));
         }
     }
+    let Some(text) = gateway.filter(|text| !text.is_empty()) else { return };
+    let message = match (text.parse::<Ipv6Addr>(), address.and_then(|address| ipv6_subnet(address))) {
+        (Err(_), _) => format!("{text:?} must be an IPv6 address"),
+        (Ok(_), None) => "requires ipv6".to_owned(),
+        (Ok(gateway), Some(subnet)) if gateway.is_unicast_link_local() || subnet.contains(&gateway) => return,
+        (Ok(gateway), Some(subnet)) => format!("{gateway} is neither link-local nor in the subnet {}", subnet.trunc()),
+    };
+    errors.add(format!("{path}.ipv6Gateway"), message);
 }
 
 fn dns_servers(servers: Option<&String>, path: &str, errors: &mut Errors) {

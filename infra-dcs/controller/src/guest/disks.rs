@@ -3,28 +3,56 @@
 //! The script never formats a disk with data. It keeps existing file systems, except on disks that must be wiped at the
 //! first boot of a new VM. If a disk should have data but has no file system, the boot fails.
 //!
-//! Devices are identified by their serial number if available. Otherwise they are identified by the order of their
-//! sequence numbers, and their size must match.
+//! Devices are identified by their serial number, which is the UUID of their volume, and persistent ones also by their
+//! label. Without either, size and content must leave no doubt about which devices are persistent.
 
+use dcs_proto::v1;
+
+use super::shell::{fill, quoted};
 use crate::{
     api::{machine::DiskSpec, pool::PersistentDisk},
     disks::sequence,
 };
 
-/// Template of the script with the placeholders `@INSTANCE@` and `@DISKS@`.
 const SCRIPT: &str = include_str!("disk-setup.sh");
 /// File system of disks that have a mount point but no format.
 const DEFAULT_FORMAT: &str = "ext4";
-/// Mount point of the disk that also stores pod logs.
-const CONTAINERD: &str = "/var/lib/containerd";
+/// Start of the label of a persistent file system, which the slot follows. XFS allows 12 characters.
+const LABEL: &str = "persist-";
+/// File systems whose mkfs takes a label with `-L`.
+const LABELLED: [&str; 5] = ["btrfs", "ext2", "ext3", "ext4", "xfs"];
+/// Number of characters of a serial number that VIRTIO and IDE disks show.
+const SERIAL_LENGTH: usize = 20;
+/// Sequence number of the system disk.
+const SYSTEM: u32 = 1;
 
-/// A disk that the guest sets up.
+/// Purpose of a disk, which determines what the guest may do with it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// A disk of the `DCSMachine`.
+    Own {
+        /// Whether it is wiped at the first boot of a new VM.
+        wipe: bool,
+    },
+    /// A disk of the pool entry.
+    Persistent {
+        /// Slot in the entry.
+        slot: i64,
+        /// Whether it has been used before. If so, a missing file system means that data was lost.
+        used: bool,
+    },
+    /// A disk that the VM has although it is not declared.
+    #[default]
+    Foreign,
+}
+
+/// A disk that the guest sets up, or must tell from those.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disk {
     /// Sequence number in the VM; the system disk has 1.
     pub sequence: u32,
     /// Size in GiB.
-    pub size_gb: i64,
+    pub size_gib: u64,
     /// Mount point. Without one, the disk is not mounted; if it has no format either, it is not formatted.
     pub path: Option<String>,
     /// File system.
@@ -33,99 +61,108 @@ pub struct Disk {
     pub options: Vec<String>,
     /// Mount options.
     pub mount_options: Vec<String>,
-    /// Whether the disk is wiped at the first boot of a new VM.
-    pub wipe: bool,
-    /// Whether the disk has been used before. If so, a missing file system means that data was lost.
-    pub expects_data: bool,
-    /// Serial number that the guest sees, if known.
-    pub serial: Option<String>,
-    /// Slot in the pool entry; `None` for disks of the `DCSMachine`.
-    pub slot: Option<i64>,
+    /// Purpose of the disk.
+    pub role: Role,
+    /// Serial number; empty if unknown.
+    pub serial: String,
+}
+
+impl Disk {
+    /// Returns the slot of a persistent disk.
+    pub fn slot(&self) -> Option<i64> {
+        if let Role::Persistent { slot, .. } = self.role { Some(slot) } else { None }
+    }
 }
 
 /// Returns the data disks that a `DCSMachine` declares, with sequence numbers starting at 2.
 pub fn of_template(disks: &[DiskSpec]) -> Vec<Disk> {
     let data = disks.iter().filter(|disk| disk.system_volume != Some(true));
-    data.zip(2..)
+    data.zip(SYSTEM + 1..)
         .map(|(disk, sequence)| Disk {
             sequence,
-            size_gb: disk.quantity,
+            size_gib: u64::try_from(disk.quantity).unwrap_or_default(),
             path: disk.path.clone(),
             format: disk.format.clone(),
             options: disk.options.clone(),
             mount_options: disk.mount_options.clone(),
-            wipe: disk.wipe_filesystem == Some(true),
-            expects_data: false,
-            serial: None,
-            slot: None,
+            role: Role::Own { wipe: disk.wipe_filesystem == Some(true) },
+            serial: String::new(),
         })
         .collect()
 }
 
-/// Returns the persistent disks of a pool entry, in the order of their sequence numbers. Disks without a valid sequence
-/// number are omitted: the pool reports them, and the machine is not started.
+/// Returns the persistent disks of a pool entry. Disks without a valid sequence number are omitted: the pool reports
+/// them, and the machine is not started.
 pub fn of_entry(disks: &[PersistentDisk], data_disks: u32, holds_data: impl Fn(i64) -> bool) -> Vec<Disk> {
-    let mut found: Vec<Disk> = disks
-        .iter()
-        .filter_map(|disk| {
-            Some(Disk {
-                sequence: sequence(data_disks, disk).ok()?,
-                size_gb: disk.quantity_gb,
-                path: disk.path.clone(),
-                format: disk.format.clone(),
-                options: disk.options.clone(),
-                mount_options: disk.mount_options.clone(),
-                wipe: false,
-                expects_data: holds_data(disk.slot),
-                serial: None,
-                slot: Some(disk.slot),
-            })
+    let disk = |disk: &PersistentDisk| {
+        Some(Disk {
+            sequence: sequence(data_disks, disk).ok()?,
+            size_gib: disk.size_gib(),
+            path: disk.path.clone(),
+            format: disk.format.clone(),
+            options: disk.options.clone(),
+            mount_options: disk.mount_options.clone(),
+            role: Role::Persistent { slot: disk.slot, used: holds_data(disk.slot) },
+            serial: String::new(),
         })
-        .collect();
-    found.sort_by_key(|disk| disk.sequence);
-    found
+    };
+    disks.iter().filter_map(disk).collect()
 }
 
-/// Returns the script, or `None` if there are no disks to set up.
+/// Completes declared disks with the serial numbers and sizes that the site reports, and adds the VM's other data disks.
+pub fn as_attached(mut disks: Vec<Disk>, attached: &[v1::Disk]) -> Vec<Disk> {
+    for actual in attached.iter().filter(|actual| actual.sequence > SYSTEM) {
+        let (sequence, size_gib, serial) = (actual.sequence, actual.size_gib, actual.serial.clone());
+        match disks.iter_mut().find(|disk| disk.sequence == sequence) {
+            Some(disk) => (disk.size_gib, disk.serial) = (size_gib.max(disk.size_gib), serial),
+            None => disks.push(Disk { sequence, size_gib, serial, ..Disk::default() }),
+        }
+    }
+    disks
+}
+
+/// Returns the script, or `None` if no disks are declared.
 pub(super) fn script(instance: &str, disks: &[Disk]) -> Option<String> {
-    if disks.is_empty() {
+    if disks.iter().all(|disk| disk.role == Role::Foreign) {
         return None;
     }
-    let lines: Vec<String> = disks.iter().zip(1..).map(|(disk, order)| line(disk, order)).collect();
-    let mut calls = lines.join("\n");
-    if disks.iter().any(|disk| disk.path.as_deref() == Some(CONTAINERD)) {
-        calls.push_str("\nlink_pod_logs");
-    }
-    Some(SCRIPT.replace("@INSTANCE@", &quoted(instance)).replace("@DISKS@", &calls))
+    // A disk is mounted before those whose mount points are on it.
+    let mut sorted: Vec<_> = disks.iter().collect();
+    sorted.sort_by_key(|disk| disk.path.as_deref().map(std::path::Path::new));
+    let lines: Vec<String> = sorted.into_iter().map(|disk| line(disk, disks)).collect();
+    Some(fill(SCRIPT, &[("@INSTANCE@", &quoted(instance)), ("@LABEL@", LABEL), ("@DISKS@", &lines.join("\n"))]))
 }
 
-/// Returns the call that sets up a disk. The arguments are order, sequence number, size in GiB, serial number, path,
-/// format, mount options, `wipe` or `keep`, `data` or `new`, and the arguments for mkfs.
-fn line(disk: &Disk, order: u32) -> String {
-    let format = match (&disk.format, &disk.path) {
-        (Some(format), _) => format.as_str(),
-        (None, Some(_)) => DEFAULT_FORMAT,
-        (None, None) => "",
+/// Returns the line of a disk in the function `each_disk`, which describes the arguments.
+fn line(disk: &Disk, all: &[Disk]) -> String {
+    let format = disk.format.as_deref().or(disk.path.as_ref().map(|_| DEFAULT_FORMAT)).unwrap_or_default();
+    let role = match disk.role {
+        Role::Own { wipe: false } => "own",
+        Role::Own { wipe: true } => "wipe",
+        Role::Persistent { used: false, .. } if !format.is_empty() => "new",
+        Role::Persistent { used: true, .. } if !format.is_empty() => "used",
+        Role::Persistent { .. } | Role::Foreign => "foreign",
     };
+    let has_own_label = disk.options.iter().any(|option| option.starts_with("-L") || option.starts_with("--label"));
+    let slot = disk.slot().filter(|_| LABELLED.contains(&format) && !has_own_label);
+    let label = slot.map(|slot| format!("{LABEL}{slot}")).unwrap_or_default();
+    let serial = Some(visible_serial(disk))
+        .filter(|serial| all.iter().filter(|other| visible_serial(other).contains(serial)).count() == 1)
+        .unwrap_or_default();
     let mount_options =
         if disk.mount_options.is_empty() { "defaults".to_owned() } else { disk.mount_options.join(",") };
-    let texts = [
-        disk.serial.as_deref().unwrap_or_default(),
-        disk.path.as_deref().unwrap_or_default(),
-        format,
-        &mount_options,
-        if disk.wipe { "wipe" } else { "keep" },
-        if disk.expects_data { "data" } else { "new" },
-    ];
-    let mut call = format!("setup_disk {order} {} {}", disk.sequence, disk.size_gb);
-    for text in texts.into_iter().chain(disk.options.iter().map(String::as_str)) {
-        call.push(' ');
-        call.push_str(&quoted(text));
+    let mut words = vec![&serial, role, &label, disk.path.as_deref().unwrap_or_default(), format, &mount_options];
+    if !label.is_empty() {
+        words.extend(["-L", &label]);
     }
-    call
+    words.extend(disk.options.iter().map(String::as_str));
+    let words: Vec<_> = words.into_iter().map(quoted).collect();
+    format!("  \"$1\" {} {} {}", disk.sequence, disk.size_gib, words.join(" "))
 }
 
-/// Quotes a text as one word of the shell.
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
+/// Returns the part of a serial number that every bus shows, in the form in which the script compares it. A shorter
+/// serial number could be part of any other, and is not used.
+fn visible_serial(disk: &Disk) -> String {
+    let visible = disk.serial.get(..SERIAL_LENGTH).unwrap_or_default();
+    visible.chars().filter(char::is_ascii_alphanumeric).map(|character| character.to_ascii_lowercase()).collect()
 }

@@ -1,26 +1,37 @@
 //! Completes the boot data of a machine with the settings that only this provider knows: host name, network, disks,
 //! certificates and encryption. The same input always gives the same output.
 
+mod advertise_address;
 mod cloud;
 mod disks;
 mod ignition;
 mod network;
+mod shell;
 #[cfg(test)]
 mod tests;
 mod virtual_address;
 
 use std::net::IpAddr;
 
+use dcs_proto::v1;
 use zeroize::Zeroizing;
 
-use crate::api::{cluster::LoadBalancer, machine::NetworkConfig};
+use crate::api::{
+    cluster::LoadBalancer,
+    machine::{BootMediaLayout, NetworkConfig},
+};
 
-pub use disks::{Disk, of_entry as disks_of_entry, of_template as disks_of_template};
+pub use disks::{
+    Disk, Role, as_attached as disks_as_attached, of_entry as disks_of_entry, of_template as disks_of_template,
+};
+pub use virtual_address::is_served_by_user;
 
 /// Path of the API server's encryption configuration.
 pub const ENCRYPTION_PATH: &str = "/etc/kubernetes/encryption-provider.conf";
-/// Path of the script that sets up the disks. Users call it in `preKubeadmCommands`.
+/// Path of the script that sets up the disks. Manifests may call it again in `preKubeadmCommands`.
 pub const DISK_SETUP_PATH: &str = "/etc/disk-setup.sh";
+/// Path of the script that waits for the address of the node.
+const NODE_ADDRESS_PATH: &str = "/etc/node-address.sh";
 const KUBELET_CERTIFICATE_PATH: &str = "/etc/kubernetes/pki/kubelet.crt";
 const KUBELET_KEY_PATH: &str = "/etc/kubernetes/pki/kubelet.key";
 
@@ -100,7 +111,9 @@ pub struct Input<'a> {
     pub hostname: &'a str,
     /// The claimed pool entry.
     pub network: &'a NetworkConfig,
-    /// Disks in the order of their sequence numbers, without the system disk.
+    /// NICs of the VM.
+    pub nics: &'a [v1::Nic],
+    /// Disks without the system disk.
     pub disks: &'a [Disk],
     /// Serving certificate of the kubelet; `None` if the cluster has an external CA.
     pub kubelet: Option<&'a KubeletCertificate>,
@@ -110,6 +123,8 @@ pub struct Input<'a> {
     pub load_balancer: Option<&'a LoadBalancer>,
     /// Format of the boot data.
     pub format: Format,
+    /// Layout of a medium with boot data for Ignition.
+    pub layout: BootMediaLayout,
     /// Boot data from the bootstrap provider.
     pub value: &'a [u8],
 }
@@ -117,11 +132,11 @@ pub struct Input<'a> {
 /// Completed boot data, from which the boot medium is created.
 #[derive(Clone)]
 pub struct BootData {
-    /// Format of the boot data.
-    pub format: Format,
+    /// Layout of the medium.
+    pub layout: BootMediaLayout,
     /// Completed document.
     pub user_data: Vec<u8>,
-    /// `meta_data.json` of a config drive; empty for Ignition.
+    /// `meta_data.json` of a config drive.
     pub meta_data: Vec<u8>,
     /// `network_data.json` of a config drive; empty for Ignition.
     pub network_data: Vec<u8>,
@@ -129,8 +144,7 @@ pub struct BootData {
 
 /// A file that is added to the boot data.
 struct Addition {
-    path: &'static str,
-    name: String,
+    path: String,
     content: Vec<u8>,
     mode: u32,
     /// Whether an existing file with this path is kept.
@@ -138,36 +152,46 @@ struct Addition {
 }
 
 impl Addition {
-    fn path(&self) -> String {
-        format!("{}{}", self.path, self.name)
+    fn at(path: impl Into<String>, content: impl Into<Vec<u8>>, mode: u32) -> Self {
+        Self { path: path.into(), content: content.into(), mode, yields: false }
     }
+}
 
-    fn at(path: &'static str, content: impl Into<Vec<u8>>, mode: u32) -> Self {
-        Self { path, name: String::new(), content: content.into(), mode, yields: false }
+/// Changes to the boot data of the bootstrap provider, in either format.
+struct Changes<'a> {
+    files: Vec<Addition>,
+    /// Placeholders and their values.
+    tokens: &'a [(&'static str, &'a str)],
+    /// Address that a control plane machine advertises, if kubeadm could choose another.
+    advertised: Option<&'a str>,
+}
+
+impl Changes<'_> {
+    fn has_disks(&self) -> bool {
+        self.files.iter().any(|file| file.path == DISK_SETUP_PATH)
     }
 }
 
 /// Completes the boot data of a machine.
 pub fn render(input: &Input<'_>) -> Result<BootData, RenderError> {
-    let nics = network::nics(input.network)?;
-    let additions = additions(input, &nics);
+    let nics = network::nics(input.network, input.nics)?;
     let provider_id = provider_id(input.machine);
-    let ip = input.network.ip.clone().unwrap_or_default();
-    let tokens: [(&'static str, &str); 2] = [("PROVIDER_ID", &provider_id), ("NODE_IP", &ip)];
-    match input.format {
-        Format::Ignition => Ok(BootData {
-            format: Format::Ignition,
-            user_data: ignition::complete(input.value, &additions, &tokens)?,
-            meta_data: Vec::new(),
-            network_data: Vec::new(),
-        }),
-        Format::CloudConfig => Ok(BootData {
-            format: Format::CloudConfig,
-            user_data: cloud::complete(input.value, &additions, &tokens)?,
-            meta_data: cloud::meta_data(input.instance, input.hostname)?,
-            network_data: network::network_data(&nics)?,
-        }),
-    }
+    let ip = input.network.ip.as_deref().unwrap_or_default();
+    let changes = Changes {
+        files: additions(input, &nics),
+        tokens: &[("PROVIDER_ID", &provider_id), ("NODE_IP", ip)],
+        advertised: (nics.len() > 1).then_some(ip),
+    };
+    let (user_data, network_data) = match input.format {
+        Format::Ignition => (ignition::complete(input.value, &changes)?, Vec::new()),
+        Format::CloudConfig => (cloud::complete(input.value, &changes)?, network::network_data(&nics)?),
+    };
+    let layout = if input.format == Format::CloudConfig { BootMediaLayout::ConfigDrive } else { input.layout };
+    let meta_data = match layout {
+        BootMediaLayout::Ignition => Vec::new(),
+        BootMediaLayout::ConfigDrive => cloud::meta_data(input.instance, input.hostname)?,
+    };
+    Ok(BootData { layout, user_data, meta_data, network_data })
 }
 
 /// Returns the provider ID of a machine. The kubelet sets the same ID on the Node.
@@ -187,19 +211,12 @@ fn additions(input: &Input<'_>, nics: &[network::Nic]) -> Vec<Addition> {
         Addition::at("/etc/hostname", format!("{}\n", input.hostname), 0o644),
         Addition::at("/etc/resolv.conf", network::resolv_conf(nics), 0o644),
     ];
-    for (index, nic) in nics.iter().enumerate() {
-        files.push(Addition {
-            path: "/etc/NetworkManager/system-connections/",
-            name: format!("eth{index}.nmconnection"),
-            content: network::keyfile(index, nic).into_bytes(),
-            // NetworkManager ignores keyfiles that other users can read.
-            mode: 0o600,
-            yields: false,
-        });
+    match input.format {
+        Format::Ignition => files.extend(network::profiles(nics)),
+        Format::CloudConfig => files.push(cloud::keep_instance()),
     }
-    if let Some(script) = disks::script(input.instance, input.disks) {
-        files.push(Addition::at(DISK_SETUP_PATH, script, 0o755));
-    }
+    files.extend(network::script(input.hostname, nics).map(|script| Addition::at(NODE_ADDRESS_PATH, script, 0o755)));
+    files.extend(disks::script(input.instance, input.disks).map(|script| Addition::at(DISK_SETUP_PATH, script, 0o755)));
     if let Some(kubelet) = input.kubelet {
         let certificate = Addition::at(KUBELET_CERTIFICATE_PATH, kubelet.certificate.as_bytes(), 0o644);
         let key = Addition::at(KUBELET_KEY_PATH, kubelet.key.as_bytes(), 0o600);

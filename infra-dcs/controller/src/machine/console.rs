@@ -1,52 +1,74 @@
-//! Detects boot failures in VM console output and prepares its last lines for condition messages.
+//! Detects boot failures in VM console output and prepares its lines for condition messages.
 
 /// Number of console lines in a condition message.
 const LINES: usize = 12;
 /// Maximum length of a console line in a condition message, in characters.
-const WIDTH: usize = 200;
+const WIDTH: usize = 400;
 /// Minimum length of a run of letters and digits that is treated as a secret, such as a key, certificate or hash.
 const SECRET_RUN: usize = 32;
 
 /// Replaces secrets in console output.
 const HIDDEN: &str = "(hidden)";
 
-/// Console output that indicates a permanent boot failure, in lower case.
-const FAILURES: &[&str] = &[
+/// Console output with the cause of a permanent boot failure, in lower case.
+const CAUSES: &[&str] = &[
+    "disk-setup: error:",
+    "node-address: error:",
+    "error execution phase",
+    // kubeadm prints this after errors.
+    "to see the stack trace of this error",
+];
+
+/// Console output that follows a permanent boot failure, in lower case.
+const CONSEQUENCES: &[&str] = &[
     "emergency mode",
     "kernel panic",
     "ignition failed",
     "ignition: failed",
     "failed to start kubeadm",
+    "dependency failed for kubeadm",
     "kubeadm.service: failed",
-    "error execution phase",
     "failed to run module scripts",
     "failed running /var/lib/cloud",
     "boot failed:",
 ];
 
-/// Number of console lines to request from the site. It is larger than the number of reported lines, because the line
-/// that indicates a failure may be followed by others.
-pub const LINES_TO_READ: u32 = 60;
+/// Number of console lines to request from the site. Host keys and status lines follow the cause of a failure.
+pub const LINES_TO_READ: u32 = 200;
 
-/// Returns whether the console output indicates a permanent boot failure.
-pub fn shows_failure(text: &str) -> bool {
-    let text = text.to_lowercase();
-    FAILURES.iter().any(|failure| text.contains(failure))
+/// Returns the lines around a permanent boot failure, if the console output shows one.
+pub fn failure(text: &str) -> Option<String> {
+    let lines = safe_lines(text);
+    let find =
+        |marks: &[&str]| lines.iter().position(|line| marks.iter().any(|mark| line.to_lowercase().contains(mark)));
+    // kubeadm prints the details of an error before or after it, depending on its version.
+    let end = find(CAUSES).map(|cause| cause + LINES / 2).or_else(|| Some(find(CONSEQUENCES)? + 2))?;
+    Some(last(lines.get(..end).unwrap_or(&lines)))
 }
 
-/// Returns the last lines of console output without possible secrets and terminal control sequences.
+/// Returns the last lines of console output.
 pub fn end(text: &str) -> String {
+    last(&safe_lines(text))
+}
+
+fn last(lines: &[String]) -> String {
+    lines[lines.len().saturating_sub(LINES)..].join("\n")
+}
+
+/// Returns the lines of console output without possible secrets and terminal control sequences.
+fn safe_lines(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut in_pem = false;
     for line in text.lines().map(plain).filter(|line| !line.trim().is_empty()) {
         in_pem |= line.contains("-----BEGIN ");
-        lines.push(if in_pem { HIDDEN.to_owned() } else { without_secrets(&line) });
+        // A secret would not be recognized after it is truncated.
+        lines.push(if in_pem { HIDDEN.to_owned() } else { without_secrets(&line).chars().take(WIDTH).collect() });
         in_pem &= !line.contains("-----END ");
     }
-    lines[lines.len().saturating_sub(LINES)..].join("\n")
+    lines
 }
 
-/// Removes control sequences from a line and truncates it.
+/// Removes control sequences from a line.
 fn plain(line: &str) -> String {
     let mut plain = String::new();
     let mut characters = line.chars().peekable();
@@ -62,7 +84,7 @@ fn plain(line: &str) -> String {
             plain.push(character);
         }
     }
-    plain.chars().take(WIDTH).collect()
+    plain
 }
 
 fn without_secrets(line: &str) -> String {
@@ -75,7 +97,7 @@ fn without_secrets(line: &str) -> String {
         .collect()
 }
 
-/// Returns whether a word may be a bootstrap token, key, certificate or hash.
+/// Returns whether a word may be a bootstrap token, key, certificate, hash or URL with a password.
 fn may_be_secret(word: &str) -> bool {
     let is_path = word.trim_start_matches(['"', '\'', '(', '[']).starts_with('/');
     let encoded = |character: char| {
@@ -84,13 +106,16 @@ fn may_be_secret(word: &str) -> bool {
     let runs = word.split(|character| !encoded(character));
     let mut long = runs.filter(|run| run.len() >= SECRET_RUN);
     long.any(|run| run.chars().any(|character| character.is_ascii_digit()))
-        || word.split(['=', ':', '"', '\'']).any(is_token)
+        || word.split(|character: char| !character.is_ascii_alphanumeric() && character != '.').any(is_token)
+        || word.split_once("://").is_some_and(|(_, rest)| rest.split('/').next().is_some_and(|host| host.contains('@')))
 }
 
 /// Returns whether a word has the format of a bootstrap token: `abcdef.0123456789abcdef`.
 fn is_token(word: &str) -> bool {
     let plain = |text: &str| text.chars().all(|character| character.is_ascii_lowercase() || character.is_ascii_digit());
-    word.split_once('.').is_some_and(|(id, secret)| id.len() == 6 && secret.len() == 16 && plain(id) && plain(secret))
+    word.trim_matches('.')
+        .split_once('.')
+        .is_some_and(|(id, secret)| id.len() == 6 && secret.len() == 16 && plain(id) && plain(secret))
 }
 
 #[cfg(test)]
@@ -128,9 +153,33 @@ mod tests {
     }
 
     #[test]
+    fn hides_secrets_in_sentences_and_at_the_end_of_long_lines() {
+        let long = format!("{} abcdef.0123456789abcdef", "x".repeat(WIDTH - 22));
+        for line in
+            ["token `abcdef.0123456789abcdef`, see", "with abcdef.0123456789abcdef.", "http://a:0123456@proxy", &long]
+        {
+            assert!(!end(line).contains("0123456"), "{}", end(line));
+        }
+    }
+
+    #[test]
     fn detects_boot_failures() {
-        assert!(shows_failure("You are in Emergency Mode. After logging in"));
-        assert!(shows_failure("error execution phase preflight: [preflight] Some fatal errors occurred"));
-        assert!(!shows_failure("[  OK  ] Started kubelet\nFailed to start an optional unit"));
+        assert!(failure("You are in Emergency Mode. After logging in").is_some());
+        assert_eq!(failure("[  OK  ] Started kubelet\nFailed to start an optional unit"), None);
+    }
+
+    #[test]
+    fn reports_cause_although_other_output_follows() {
+        let noise = "[  OK  ] Started a unit\n".repeat(70);
+        for cause in [
+            "[ERROR CRI]: container runtime is not running\nerror: error execution phase preflight: failed",
+            "error execution phase preflight: Some fatal errors occurred:\n[ERROR Port-6443]: in use",
+            "cannot use \"0.0.0.0\" as the bind address\nTo see the stack trace of this error execute with --v=5",
+            "disk-setup: error: a disk of 100 GiB (sequence number 3) did not appear within 120 s",
+            "node-address: error: the NIC 28:6e:d4:88:c6:01 did not get the address 10.0.0.7 within 120 s",
+        ] {
+            let reported = failure(&format!("{noise}{cause}\n{noise}Failed to run module scripts-user\n")).unwrap();
+            assert!(reported.contains(cause) && reported.lines().count() == LINES, "{reported}");
+        }
     }
 }

@@ -35,13 +35,9 @@ pub(super) fn unrecorded(machine: &str, record: &MachineRecord, now: Timestamp) 
     Some(Media {
         path: name(machine, attempt),
         datastore: placement.media_datastore.clone(),
-        data: String::new(),
-        slots: Vec::new(),
         detached: true,
-        deleted: false,
         until: record.uploading.then(|| latest_upload_end(now)),
-        on_power: false,
-        attached_at: None,
+        ..Media::default()
     })
 }
 

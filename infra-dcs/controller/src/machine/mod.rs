@@ -7,6 +7,7 @@ mod act;
 mod console;
 mod decide;
 mod events;
+mod load_balancer;
 mod media;
 mod observe;
 mod permits;
@@ -46,6 +47,7 @@ use vm_cache::VmCache;
 pub use watches::register;
 
 use crate::{
+    Defaults,
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine},
     caches::Caches,
     disks::readiness,
@@ -64,7 +66,7 @@ pub struct MachineReconciler {
     random: Arc<dyn Random>,
     sites: Sites,
     management: Arc<ManagementCluster>,
-    stop_timeout: Duration,
+    defaults: Defaults,
     vm_cache: VmCache,
     pool_changes: PoolChanges,
 }
@@ -108,13 +110,13 @@ impl MachineContext {
 }
 
 impl MachineReconciler {
-    /// Creates a reconciler over these caches. A VM that does not stop within `stop_timeout` is powered off.
+    /// Creates a reconciler over these caches.
     pub fn new(
         manager: &Manager,
         caches: &Caches,
         sites: &Sites,
         management: &Arc<ManagementCluster>,
-        stop_timeout: Duration,
+        defaults: Defaults,
     ) -> Self {
         Self {
             caches: caches.clone(),
@@ -125,7 +127,7 @@ impl MachineReconciler {
             random: manager.random(),
             sites: sites.clone(),
             management: Arc::clone(management),
-            stop_timeout,
+            defaults,
             vm_cache: VmCache::default(),
             pool_changes: PoolChanges::default(),
         }

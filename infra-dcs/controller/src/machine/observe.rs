@@ -66,7 +66,7 @@ impl MachineReconciler {
             recorded: self.recorded(context),
             has_permit: context.record.attempt.is_some() || self.permit(context),
             now: self.clock.now(),
-            stop_timeout: context.machine.spec.stop_timeout(self.stop_timeout),
+            stop_timeout: context.machine.spec.stop_timeout(self.defaults.stop_timeout),
             restart_request: context.owner.as_deref().and_then(|owner| self.caches.restart_request(owner)),
             vm: Reading::Unread,
             vms_of_attempt: Reading::Unread,

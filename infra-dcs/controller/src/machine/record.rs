@@ -172,6 +172,12 @@ pub struct Media {
     /// Time at which the site last accepted a request to attach the medium.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attached_at: Option<Timestamp>,
+    /// Time at which the VM was restarted, because its guest had started before the medium was attached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_at: Option<Timestamp>,
+    /// Default image with which the boot data serves the virtual address of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_balancer_image: Option<String>,
 }
 
 /// Operation of a task.
@@ -192,6 +198,8 @@ pub enum Work {
     DetachMedia,
     /// Stop the VM.
     PowerOff,
+    /// Restart the VM with its boot medium.
+    Reset,
     /// Delete the VM.
     Delete,
 }

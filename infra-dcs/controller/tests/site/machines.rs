@@ -49,28 +49,60 @@ async fn machine_refused_for_space_drops_its_datastores_and_keeps_its_boot_mediu
     assert_eq!((after.placement, after.media), (None, before.media));
 }
 
-/// Creates the Secrets for the boot data of machine `m`.
-fn create_boot_secrets(world: &World) {
+/// Creates machine `m` with a cloned VM, and the Secrets for its boot data in a format.
+fn cloned(world: &World, format: &str) {
     let secret = |name: &str, data: Value| {
         world.create::<Secret>(json!({"metadata": {"name": name}, "stringData": data}));
     };
-    secret("boot", json!({"value": "#cloud-config\n{}\n", "format": "cloud-config"}));
+    let value = if format == "ignition" { r#"{"ignition": {"version": "3.3.0"}}"# } else { "#cloud-config\n{}\n" };
+    secret("boot", json!({"value": value, "format": format}));
     secret("c-ca", json!({"tls.crt": "of an external authority"}));
+    creating(world, &[]);
+    world.change::<DCSMachine>("m", json!({"spec": {"vmUrn": "urn:vm"}}));
+    world.site.lock().machines = vec![v1::Machine {
+        urn: "urn:vm".to_owned(),
+        state: v1::PowerState::Stopped.into(),
+        disks: vec![v1::Disk { sequence: 1, ..v1::Disk::default() }],
+        ..v1::Machine::default()
+    }];
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_control_plane_machines_serve_the_virtual_address() {
-    for labels in [json!({labels::CONTROL_PLANE: ""}), json!({})] {
+    let control_plane = json!({labels::CONTROL_PLANE: ""});
+    for (labels, image, recorded) in [
+        (&control_plane, Some("registry.local/keepalived"), None),
+        (&control_plane, None, Some("registry.local/default")),
+        (&json!({}), None, None),
+    ] {
         let world = World::new();
-        let balancer = json!({"type": "internal", "vrid": 7, "image": "registry.local/keepalived"});
+        let balancer = json!({"type": "internal", "vrid": 7, "image": image});
         world.change::<DCSCluster>("c", json!({"spec": {"controlPlaneLoadBalancer": balancer}}));
-        create_boot_secrets(&world);
-        creating(&world, &[]);
+        cloned(&world, "ignition");
         world.change::<Machine>("m", json!({"metadata": {"labels": labels}}));
         world.start();
-        let data = world.until("uploaded", || world.site.lock().user_data.take()).await;
-        let has_pod = String::from_utf8(data).unwrap().contains("/etc/kubernetes/manifests/keepalived.yaml");
-        assert_eq!(has_pod, labels != json!({}));
+        let media = world.until("uploaded", || record(&world).media).await;
+        assert_eq!(media.load_balancer_image.as_deref(), recorded);
+        let document = ignition::parse(&world.site.lock().medium.take().unwrap().user_data).unwrap();
+        let pod = document.file("/etc/kubernetes/manifests/keepalived.yaml").and_then(ignition::v3::File::content);
+        let has_image = pod.map(|pod| String::from_utf8(pod).unwrap().contains(image.or(recorded).unwrap()));
+        assert_eq!(has_image, image.or(recorded).map(|_| true));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn layout_of_the_boot_medium_applies_to_ignition() {
+    for (format, layout, expected) in [
+        ("ignition", None, v1::MediaFormat::Ignition),
+        ("ignition", Some("ConfigDrive"), v1::MediaFormat::ConfigDrive),
+        ("cloud-config", Some("Ignition"), v1::MediaFormat::ConfigDrive),
+    ] {
+        let world = World::new();
+        cloned(&world, format);
+        world.change::<DCSMachine>("m", json!({"spec": {"bootMediaLayout": layout}}));
+        world.start();
+        let medium = world.until("uploaded", || world.site.lock().medium.take()).await;
+        assert_eq!((medium.format(), medium.meta_data.is_empty()), (expected, layout.is_none()));
     }
 }
 
@@ -78,8 +110,7 @@ async fn only_control_plane_machines_serve_the_virtual_address() {
 async fn lost_encryption_key_of_an_initialized_cluster_is_reported_and_not_replaced() {
     let world = World::new();
     world.change::<Cluster>("c", json!({"status": {"initialization": {"controlPlaneInitialized": true}}}));
-    create_boot_secrets(&world);
-    creating(&world, &[]);
+    cloned(&world, "cloud-config");
     world.change::<Machine>("m", json!({"metadata": {"labels": {labels::CONTROL_PLANE: ""}}}));
     world.start();
     let reported = || {

@@ -48,8 +48,8 @@ pub struct State {
     /// URNs without a VM. Every other URN has a VM, each on a different host.
     pub missing: BTreeSet<String>,
     pub compute_clusters: Vec<v1::ComputeCluster>,
-    /// User data of the last boot medium.
-    pub user_data: Option<Vec<u8>>,
+    /// Request for the last boot medium.
+    pub medium: Option<v1::PutBootMediaRequest>,
     /// Volumes, with the VMs to which they are attached.
     pub volumes: Vec<v1::Volume>,
     /// Names of the calls that changed a VM, a volume or a rule.
@@ -365,7 +365,7 @@ macro_rules! service {
             ) -> Result<Response<v1::BootMedia>, Status> {
                 let metadata = request.metadata().clone();
                 let request = request.into_inner();
-                self.0.lock().user_data = Some(request.user_data);
+                self.0.lock().medium = Some(request.clone());
                 self.answer("PutBootMedia", &request.session, &metadata, v1::BootMedia::default()).await
             }
 
@@ -406,6 +406,7 @@ macro_rules! service {
 
 service! {
     resolve_placement(ResolvePlacementRequest) -> Placement,
+    reset_machine(ResetMachineRequest) -> Task,
     move_machine(MoveMachineRequest) -> Task,
     grow_disk(GrowDiskRequest) -> Task,
     get_console(GetConsoleRequest) -> Console,

@@ -7,7 +7,7 @@ use cluster_api::{
     v1beta2::{Cluster, Machine},
 };
 use dcs_controller::{
-    Concurrency, IDENTITY,
+    Concurrency, Defaults, IDENTITY,
     api::{self, DCSCluster, DCSIpHostnamePool, DCSMachine},
     ip_claims::{self, IpClaims},
     machine::record,
@@ -90,7 +90,9 @@ impl World {
     pub fn start(&self) {
         let mut manager = self.manager();
         let workers = Concurrency { machines: 4, clusters: 4 };
-        register(&mut manager, &in_process(&self.site), workers, Duration::from_secs(300));
+        let load_balancer_image = Some("registry.local/default".to_owned());
+        let defaults = Defaults { stop_timeout: Duration::from_secs(300), load_balancer_image };
+        register(&mut manager, &in_process(&self.site), workers, &defaults);
         tokio::spawn(manager.run_embedded());
     }
 

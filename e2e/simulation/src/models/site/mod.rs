@@ -214,6 +214,7 @@ impl Site {
             cpus: request.cpus,
             memory_mib: request.memory_mib,
             disks: request.disks.iter().map(disk).collect(),
+            nics: vec![v1::Nic { mac: mac_address(number), ..v1::Nic::default() }],
             boot_media: request.boot_media_path.clone(),
             folder_urn: Some(folder.to_owned()),
             // Guests without tools can only be powered off by force.
@@ -330,6 +331,11 @@ impl Site {
             }
             return;
         };
+        let network = String::from_utf8_lossy(&media.network_data);
+        if let Some(nic) = vm.nics.iter().find(|nic| !network.contains(&nic.mac)) {
+            return self
+                .report("boots", format!("the boot medium of VM {} does not configure NIC {}", vm.name, nic.mac));
+        }
         let resource = vm.owner.as_ref().map(|owner| owner.resource.as_str()).unwrap_or_default();
         let provider_id = format!("dcs://{}", resource.rsplit('/').next().unwrap_or_default());
         self.workload.power_on(&vm.name, &provider_id, &media.user_data);
@@ -438,6 +444,11 @@ impl Model for Arc<Site> {
         }
         state.tasks.values().filter(|task| task.is_running()).map(|task| task.end - now).min()
     }
+}
+
+fn mac_address(number: u64) -> String {
+    let [.., high, low] = number.to_be_bytes();
+    format!("28:6e:d4:00:{high:02x}:{low:02x}")
 }
 
 fn finished(entity: &str) -> v1::Task {

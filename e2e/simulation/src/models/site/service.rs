@@ -153,6 +153,14 @@ impl MachineService for Service {
         reply(self.site.set_power(&urn, PowerState::Running, PowerState::Stopped, self.fails))
     }
 
+    async fn reset_machine(&self, request: Request<v1::ResetMachineRequest>) -> Reply<v1::Task> {
+        let request = request.into_inner();
+        let mut state = self.open(&request.session)?;
+        state.idle_vm(&request.urn, &[PowerState::Running])?;
+        self.site.boot(&mut state, &request.urn);
+        Ok(Response::new(finished(&request.urn)))
+    }
+
     async fn delete_machine(&self, request: Request<v1::DeleteMachineRequest>) -> Reply<v1::Task> {
         let request = request.into_inner();
         self.check(&request.session)?;

@@ -139,6 +139,7 @@ impl State {
                     datastore_urn: volume.datastore_urn.clone(),
                     independent: true,
                     bus: bus.clone(),
+                    serial: String::new(),
                 });
             }
             Operation::DetachVolume { volume, vm } if succeeds => {

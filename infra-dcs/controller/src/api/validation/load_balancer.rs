@@ -5,15 +5,19 @@ use crate::api::cluster::{LoadBalancer, LoadBalancerType};
 /// Port on which API servers listen unless kubeadm's `localAPIEndpoint.bindPort` is set.
 const API_SERVER_PORT: i32 = 6443;
 
+/// Warns about a virtual address for which the provider has no image. `has_default` is whether it has a default image.
+pub fn missing_image(balancer: &LoadBalancer, has_default: bool) -> Option<String> {
+    (balancer.type_ == LoadBalancerType::Internal && balancer.image.is_none() && !has_default).then(|| {
+        "spec.controlPlaneLoadBalancer.image: without it, the provider does not serve the virtual IP address; set it or \
+         the provider's flag --load-balancer-image, or add a static pod to files of the KubeadmControlPlane"
+            .to_owned()
+    })
+}
+
 /// Warns about settings that need others outside the `DCSCluster`, or have no effect.
 pub fn warning(balancer: &LoadBalancer) -> Option<String> {
     let (field, message) = match (balancer.type_, &balancer.image) {
-        (LoadBalancerType::Internal, None) => (
-            "image",
-            "without it, the provider does not serve the virtual IP address; the control plane machines need a static \
-             pod in files of the KubeadmControlPlane that does",
-        ),
-        (LoadBalancerType::Internal, Some(_)) if balancer.port != API_SERVER_PORT => (
+        (LoadBalancerType::Internal, _) if balancer.port != API_SERVER_PORT => (
             "port",
             "must also be set as localAPIEndpoint.bindPort in initConfiguration and joinConfiguration.controlPlane of \
              the KubeadmControlPlane",

@@ -135,7 +135,7 @@ fn warns_about_load_balancer_that_needs_other_settings() {
     other_port.spec.control_plane_load_balancer.port = 7443;
     let external = cluster_of(&json!({"controlPlaneLoadBalancer": {"image": "keepalived"}}));
     for (new, expected) in [
-        (internal(None), Some("image: without it")),
+        (internal(None), None),
         (internal(Some("keepalived")), None),
         (other_port, Some("port: must also be set")),
         (external, Some("image: is ignored")),
@@ -145,6 +145,20 @@ fn warns_about_load_balancer_that_needs_other_settings() {
         assert_eq!(warnings.len(), usize::from(expected.is_some()), "{warnings:?}");
         assert!(warnings.iter().all(|warning| warning.contains(expected.unwrap_or_default())), "{warnings:?}");
     }
+    let warns = |image, has_default| missing_image(&internal(image).spec.control_plane_load_balancer, has_default);
+    assert!(warns(None, false).is_some() && warns(None, true).is_none() && warns(Some("own"), false).is_none());
+}
+
+#[rstest]
+#[case(Some("fd00::7"), "fd00::1", true)]
+#[case(Some("fd00::7/120"), "fe80::1", true)]
+#[case(Some("fd00::7/120"), "fd00::1:1", false)]
+#[case(Some("fd00::7"), "10.0.0.1", false)]
+#[case(None, "fd00::1", false)]
+fn requires_reachable_ipv6_gateway(#[case] address: Option<&str>, #[case] gateway: &str, #[case] is_valid: bool) {
+    let mut errors = Errors::default();
+    ipv6(address.map(str::to_owned).as_ref(), Some(&gateway.to_owned()), "spec", &mut errors);
+    assert_eq!(errors.0.is_empty(), is_valid);
 }
 
 #[rstest]

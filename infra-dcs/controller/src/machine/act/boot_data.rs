@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster_api::v1beta2::Cluster;
 use crypto::pki::{self, EncryptionAlgorithm};
+use dcs_proto::v1;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kubeadm::pki::Purpose;
@@ -12,28 +13,28 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::{
-    api::machine::NetworkConfig,
+    api::{DCSMachine, cluster::LoadBalancer, machine::NetworkConfig},
     disks::{data_disks, declared, readiness},
     encryption,
     guest::{self, Format, KubeletCertificate, RenderError},
     machine::{
         MachineContext, MachineReconciler,
         decide::{Blocked, blocked, types},
-        media,
-        record::Attempt,
+        load_balancer, media,
+        record::{Attempt, Media},
         status,
     },
 };
 
 impl MachineReconciler {
-    /// Returns the completed boot data and a digest of the bootstrap Secret's value, or a condition that explains what
-    /// is missing.
+    /// Returns the completed boot data of a VM and the record of its content, or a condition that explains what is
+    /// missing.
     pub(super) async fn boot_data(
         &self,
         context: &MachineContext,
         attempt: &Attempt,
-        disks: &[guest::Disk],
-    ) -> Result<Result<(guest::BootData, String), Blocked>, ReconcileError> {
+        vm: &v1::Machine,
+    ) -> Result<Result<(guest::BootData, Media), Blocked>, ReconcileError> {
         let missing =
             |name: &str| Err(blocked(types::MEDIA, "SecretNotFound", format!("Secret {name} does not exist")));
         let Some(owner) = &context.owner else {
@@ -74,20 +75,33 @@ impl MachineReconciler {
             None
         };
         let infra = context.infra.as_ref().filter(|_| owner.is_control_plane());
+        let balancer = infra.map(|infra| &infra.spec.control_plane_load_balancer);
+        let load_balancer_image = balancer.and_then(|balancer| {
+            let (default, others) = (self.defaults.load_balancer_image.as_deref(), self.other_machines(context));
+            let has_own_pod = || guest::is_served_by_user(format, value, &balancer.host);
+            load_balancer::default_image(balancer, default, others.iter().map(AsRef::as_ref), has_own_pod)
+        });
+        let balancer =
+            balancer.cloned().map(|spec| LoadBalancer { image: spec.image.or(load_balancer_image.clone()), ..spec });
+        let disks = boot_disks(context, vm);
         let rendered = guest::render(&guest::Input {
             machine: &context.key.name,
             instance: &attempt.id,
             hostname: &hostname,
             network: &network,
-            disks,
+            nics: &vm.nics,
+            disks: &disks,
             kubelet: kubelet.as_ref(),
             encryption: encryption.as_ref().map(|text| text.as_str()),
-            load_balancer: infra.map(|infra| &infra.spec.control_plane_load_balancer),
+            load_balancer: balancer.as_ref(),
             format,
+            layout: context.machine.spec.boot_media_layout.unwrap_or_default(),
             value,
         });
+        let slots = disks.iter().filter_map(guest::Disk::slot).collect();
+        let content = Media { data: media::digest_of(value), slots, load_balancer_image, ..Media::default() };
         match rendered {
-            Ok(data) => Ok(Ok((data, media::digest_of(value)))),
+            Ok(data) => Ok(Ok((data, content))),
             Err(error) => failed(error.to_string()),
         }
     }
@@ -133,9 +147,14 @@ impl MachineReconciler {
 
     /// Returns whether a control plane machine of the cluster has booted with an encryption key.
     fn is_encrypted(&self, context: &MachineContext, cluster: &Cluster) -> bool {
-        let machines = self.caches.machines_of_cluster(&ObjectKey::of(cluster));
-        let others = machines.iter().filter(|machine| ObjectKey::of(&***machine) != context.key);
-        encryption::is_in_use(cluster, others.map(AsRef::as_ref))
+        encryption::is_in_use(cluster, self.other_machines(context).iter().map(AsRef::as_ref))
+    }
+
+    /// Returns the other machines of the cluster.
+    fn other_machines(&self, context: &MachineContext) -> Vec<Arc<DCSMachine>> {
+        let clusters = context.cluster.iter().map(|cluster| ObjectKey::of(&**cluster));
+        let machines = clusters.flat_map(|cluster| self.caches.machines_of_cluster(&cluster));
+        machines.filter(|machine| ObjectKey::of(&**machine) != context.key).collect()
     }
 }
 
@@ -165,15 +184,15 @@ fn brings_encryption(format: Format, value: &[u8]) -> bool {
     }
 }
 
-/// Returns the disks that the guest sets up: first those of the `DCSMachine`, then those of its pool entry.
-pub(super) fn boot_disks(context: &MachineContext) -> Vec<guest::Disk> {
+/// Returns the disks of the `DCSMachine` and of its pool entry, as the VM has them.
+fn boot_disks(context: &MachineContext, vm: &v1::Machine) -> Vec<guest::Disk> {
     let config = context.machine.spec.vm_config.as_ref();
     let mut disks = guest::disks_of_template(config.map(|config| &*config.dcs_machine_disk_spec).unwrap_or_default());
     if let (Some(pool), Some(ip)) = (context.pool.as_deref(), context.record.ip()) {
         let holds_data = |slot| readiness::holds_data(pool, ip, slot);
         disks.extend(guest::disks_of_entry(declared(pool, ip), data_disks(&context.machine.spec), holds_data));
     }
-    disks
+    guest::disks_as_attached(disks, &vm.disks)
 }
 
 /// Issues a serving certificate for the kubelet. Returns `None` if the key of the cluster CA is not in the Secret, as

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::StepResult;
 use crate::{
-    guest::Format,
+    api::machine::BootMediaLayout,
     machine::{
         MachineContext, MachineReconciler,
         decide::{blocked_by_error, types},
@@ -18,25 +18,22 @@ use crate::{
     site::Site,
 };
 
-use super::boot_data::boot_disks;
-
 impl MachineReconciler {
-    pub(super) async fn upload_media(&self, context: &MachineContext, site: &Site) -> StepResult {
+    pub(super) async fn upload_media(&self, context: &MachineContext, site: &Site, vm: &v1::Machine) -> StepResult {
         let (Some(placement), Some(attempt)) = (&context.record.placement, &context.record.attempt) else {
             return Err(ReconcileError::new(
                 ErrorCategory::Bug,
                 "the record has no placement or attempt for the boot medium",
             ));
         };
-        let disks = boot_disks(context);
-        let (data, digest) = match self.boot_data(context, attempt, &disks).await? {
+        let (data, content) = match self.boot_data(context, attempt, vm).await? {
             Ok(data) => data,
             Err(blocked) => return Ok(Some(blocked)),
         };
         let owner = self.owner_mark(context).await?;
-        let format = match data.format {
-            Format::Ignition => v1::MediaFormat::Ignition,
-            Format::CloudConfig => v1::MediaFormat::ConfigDrive,
+        let format = match data.layout {
+            BootMediaLayout::Ignition => v1::MediaFormat::Ignition,
+            BootMediaLayout::ConfigDrive => v1::MediaFormat::ConfigDrive,
         };
         let desired = v1::PutBootMediaRequest {
             session: String::new(),
@@ -69,13 +66,8 @@ impl MachineReconciler {
                 let media = Media {
                     path: put.path,
                     datastore: put.datastore_urn,
-                    data: digest,
-                    slots: disks.iter().filter_map(|disk| disk.slot).collect(),
-                    detached: false,
-                    deleted: false,
                     until: in_doubt.then(|| media::latest_upload_end(self.clock.now())),
-                    on_power: false,
-                    attached_at: None,
+                    ..content
                 };
                 self.record("machine-record-media", &context, |record| {
                     record.uploading = false;

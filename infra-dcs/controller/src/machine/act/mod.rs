@@ -59,6 +59,8 @@ pub const EFFECTS: &[&str] = &[
     "machine-power-on",
     "machine-record-started",
     "machine-provision",
+    "machine-reset",
+    "machine-record-reset",
     "machine-record-missing",
     "machine-detach-media",
     "machine-record-detached",
@@ -135,7 +137,7 @@ impl MachineReconciler {
         };
         match step {
             Step::ResolvePlacement => self.resolve(context, &site).await,
-            Step::UploadMedia => self.upload_media(context, &site).await,
+            Step::UploadMedia(vm) => self.upload_media(context, &site, &vm).await,
             Step::CreateVm => self.create(context, &site).await,
             Step::DeleteMedia => self.delete_media(context, &site).await,
             step => self.call_vm(context, &site, &step).await,

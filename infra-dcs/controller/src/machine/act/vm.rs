@@ -54,11 +54,16 @@ impl MachineReconciler {
         } else {
             v1::Template::default()
         };
-        site.resolve_placement(request::with_space(names, spec, template.system_disk_gib)).await
+        let mut request = request::with_space(names, spec, template.system_disk_gib);
+        if spec.vm_urn.is_some() {
+            // The disks exist, so that only the boot medium needs space.
+            request.datastores.iter_mut().for_each(|store| store.needed_gib = store.needed_gib.min(1));
+        }
+        site.resolve_placement(request).await
     }
 
-    /// Schedules another try after the site had no place for the VM. The site created nothing, so the attempt keeps its
-    /// ID and boot medium; datastores are selected again.
+    /// Schedules another try after the site had no place for the VM or its boot medium. The call created nothing, so
+    /// the attempt keeps its ID; datastores are selected again.
     pub(super) async fn retry(
         &self,
         context: &MachineContext,
@@ -126,6 +131,7 @@ impl MachineReconciler {
             Step::AttachMedia => (Work::AttachMedia, "attaching the boot medium", "machine-record-attached"),
             Step::DetachMedia => (Work::DetachMedia, "detaching the boot medium", "machine-record-detached"),
             Step::PowerOn => (Work::PowerOn, "starting the VM", "machine-record-started"),
+            Step::Reset => (Work::Reset, "restarting the VM with its boot medium", "machine-record-reset"),
             Step::PowerOff | Step::ForcePowerOff => (Work::PowerOff, "stopping the VM", "machine-record-stopping"),
             Step::DeleteVm | Step::DeleteDuplicate(_) => (Work::Delete, "deleting the VM", "machine-record-deleting"),
             step => return Err(unexpected(step)),
@@ -150,6 +156,7 @@ impl MachineReconciler {
                         Work::AttachMedia => {
                             record.media.iter_mut().for_each(|media| media.attached_at = Some(now));
                         }
+                        Work::Reset => record.media.iter_mut().for_each(|media| media.reset_at = Some(now)),
                         Work::Move => record.moved = true,
                         _ => {}
                     }
@@ -213,6 +220,13 @@ impl MachineReconciler {
                 });
                 fault::around("machine-power-on", call).await
             }
+            Step::Reset => {
+                let call = site.call(|mut client, session| {
+                    let (urn, owner, _) = target();
+                    async move { client.reset_machine(v1::ResetMachineRequest { session, urn, owner }).await }
+                });
+                fault::around("machine-reset", call).await
+            }
             Step::PowerOff | Step::ForcePowerOff => {
                 let force = *step == Step::ForcePowerOff;
                 let call = site.call(|mut client, session| {
@@ -253,6 +267,7 @@ fn condition_of(work: Work) -> &'static str {
     match work {
         Work::PowerOff => types::STOP_PENDING,
         Work::DetachMedia => types::DETACHED,
+        Work::Reset => types::BOOTED,
         _ => types::PROVISIONED,
     }
 }

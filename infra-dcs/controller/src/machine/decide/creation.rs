@@ -61,11 +61,9 @@ pub(super) fn create(facts: &Facts<'_>) -> Decision {
     if record.placement.is_none() {
         return plan(Step::ResolvePlacement);
     }
-    if record.media.is_none() {
-        return plan(Step::UploadMedia);
-    }
     if facts.machine.spec.vm_urn.is_none() {
-        return find_or_create(facts);
+        // Earlier releases upload the boot medium before the clone. Complete such an upload, so that its file is known.
+        return if record.uploading { plan(Step::UploadMedia(Box::default())) } else { find_or_create(facts) };
     }
     provision(facts, attempt)
 }
@@ -216,7 +214,7 @@ fn provision(facts: &Facts<'_>, attempt: &Attempt) -> Decision {
         }
     };
     match vm.state() {
-        // If the drive accepts a medium only while the VM is running, the guest waits for it.
+        // If the drive accepts a medium only while the VM is running, the guest gets it late.
         PowerState::Running if lacks_media(facts, vm, failure.is_some()) => after(Step::AttachMedia),
         PowerState::Running => plan(Step::SetProviderId),
         PowerState::Stopped if facts.record.started_at.is_none() => match compare_disks(facts, vm, failure.is_some()) {
@@ -243,6 +241,10 @@ fn provision(facts: &Facts<'_>, attempt: &Attempt) -> Decision {
             DiskComparison::AsDeclared => match target_folder(facts, vm) {
                 Some(folder) => after(Step::MoveToFolder(folder)),
                 None => disks::check_before_start(facts, vm).unwrap_or_else(|| {
+                    // The boot data names the MAC addresses and the serial numbers of all disks, which are known now.
+                    if facts.record.media.is_none() {
+                        return after(Step::UploadMedia(Box::new(vm.clone())));
+                    }
                     if lacks_media(facts, vm, failure.is_some()) {
                         return after(Step::AttachMedia);
                     }
@@ -366,8 +368,8 @@ fn end_attempt(facts: &Facts<'_>, attempt: &Attempt, failure: String) -> Decisio
             }
         };
     }
-    match facts.record.media.as_ref().map_or(MediaDeletion::Done, |recorded| media::next_deletion(recorded, facts.now))
-    {
+    let unrecorded = if facts.record.uploading { MediaDeletion::Delete } else { MediaDeletion::Done };
+    match facts.record.media.as_ref().map_or(unrecorded, |recorded| media::next_deletion(recorded, facts.now)) {
         MediaDeletion::Done => {}
         MediaDeletion::Delete => {
             return plan_with_condition(

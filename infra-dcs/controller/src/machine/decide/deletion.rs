@@ -125,7 +125,7 @@ fn stop_and_delete(facts: &Facts<'_>) -> Decision {
 /// Finds a second VM of the machine, which exists if the response to a clone call was lost, so that it is deleted too.
 /// The search ends when the boot medium is deleted.
 fn find_other_vm(facts: &Facts<'_>) -> Option<Decision> {
-    facts.record.media.as_ref().filter(|media| !media.deleted)?;
+    facts.record.media.as_ref().map_or(has_media_datastore(facts), |media| !media.deleted).then_some(())?;
     match require(&facts.vms_of_attempt, Fact::VmsOfAttempt, "searching for other VMs of the machine") {
         Ok(found) => found.first().map(|vm| plan(Step::AdoptVm(vm.urn.clone()))),
         Err(decision) => Some(decision),
@@ -157,12 +157,12 @@ fn has_media_datastore(facts: &Facts<'_>) -> bool {
 
 /// Returns the time within which a lost call may still create a VM.
 ///
-/// The boot medium is uploaded before the VM is requested and deleted after this time, so without one no VM can appear.
+/// The deletion of the boot medium is recorded after this time, even if there is none, so then no VM can appear.
 /// Without selected datastores, the site refused the last request. In both cases it is enough to wait for the end of
 /// the call.
 fn late_creation_window(facts: &Facts<'_>) -> SignedDuration {
-    let has_media = facts.record.media.as_ref().is_some_and(|media| !media.deleted);
-    if has_media && facts.record.placement.is_some() { CREATION } else { CALL }
+    let is_open = facts.record.media.as_ref().is_none_or(|media| !media.deleted);
+    if is_open && facts.record.placement.is_some() { CREATION } else { CALL }
 }
 
 fn deleted_at(facts: &Facts<'_>) -> Timestamp {

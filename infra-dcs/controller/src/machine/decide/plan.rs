@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_api::conditions::ConditionUpdate;
+use dcs_proto::v1;
 use jiff::Timestamp;
 
 use super::{
@@ -48,8 +49,6 @@ pub enum Step {
     ResolvePlacement,
     /// Record a new attempt, before the VM is created.
     BeginAttempt,
-    /// Complete the boot data and upload it.
-    UploadMedia,
     /// Create the VM.
     CreateVm,
     /// Record the URN of a VM that an earlier call created.
@@ -64,12 +63,16 @@ pub enum Step {
     GrowDisk(Growth),
     /// Request the pool to attach or detach the persistent disks.
     RequestDisks(DiskRequest),
+    /// Complete the boot data for the NICs and disks of this VM, and upload it.
+    UploadMedia(Box<v1::Machine>),
     /// Attach the boot medium.
     AttachMedia,
     /// Start the VM.
     PowerOn,
     /// Set the provider ID: the VM is running, and the machine is provisioned.
     SetProviderId,
+    /// Restart the VM, whose guest has missed its boot medium.
+    Reset,
     /// Record whether the VM is missing at the site.
     RecordMissing(bool),
     /// Detach the boot medium.

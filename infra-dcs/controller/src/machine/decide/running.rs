@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{
     Decision, Fact, Facts, Plan, ReadError, Reading, Step, address_claim,
     conditions::{duplicate_ip, false_condition, refused_login, types},
-    plan::{MISSING, time_until},
+    plan::{MISSING, POLL, time_until},
     restart,
     stopping::stop_hangs,
     task::{Progress, progress},
@@ -36,6 +36,9 @@ const BOOT: SignedDuration = SignedDuration::from_secs(60);
 /// Time within which the node must join after the start of the VM: the first value applies if the guest tools are not
 /// running, the second if they are.
 const JOIN: (SignedDuration, SignedDuration) = (SignedDuration::from_mins(4), SignedDuration::from_mins(10));
+/// Time after the late attachment of a medium at which a guest without its address is restarted: the first value applies
+/// if the guest tools are not running, the second if they are. Without them, a slow boot looks the same.
+const RESET: (SignedDuration, SignedDuration) = (SignedDuration::from_mins(10), SignedDuration::from_mins(2));
 
 /// Builds a step for a machine that remains provisioned, whatever else is reported.
 struct ProvisionedPlan {
@@ -161,11 +164,27 @@ fn report_missing_vm(facts: &Facts<'_>, mut provisioned: ProvisionedPlan) -> Dec
     provisioned.with(false_condition(types::PROVISIONED, "VMNotFound", message)).wait(Some(WATCH))
 }
 
-/// Reports a node that does not join, with the last lines of the VM console output if the site provides it.
+/// Returns whether the guest has looked for its medium before the site attached it, and needs its one restart. Some
+/// guests wait for the medium, but cloud-init looks only once.
+fn has_missed_media(facts: &Facts<'_>, vm: &v1::Machine) -> bool {
+    let Some(media) = facts.record.media.as_ref().filter(|media| media.reset_at.is_none()) else { return false };
+    let Some(attached_at) = media.attached_at else { return false };
+    let is_late = media.on_power || facts.record.started_at.is_some_and(|started| started < attached_at);
+    let mut addresses = vm.nics.iter().flat_map(|nic| &nic.addresses);
+    let has_address = addresses.any(|address| Some(address.as_str()) == facts.record.ip());
+    let patience = if vm.tools_running { RESET.1 } else { RESET.0 };
+    is_late && !has_address && facts.now.duration_since(attached_at) >= patience
+}
+
+/// Reports a node that does not join, with lines of the VM console output if the site provides it.
 fn not_joined(facts: &Facts<'_>, vm: &v1::Machine, provisioned: ProvisionedPlan) -> Decision {
     let message = "the boot medium remains attached until the node has joined the cluster";
     let provisioned = provisioned.with(false_condition(types::DETACHED, "WaitingForNode", message));
-    let started = facts.record.started_at.unwrap_or(facts.now);
+    if has_missed_media(facts, vm) {
+        return provisioned.then(Step::Reset, Some(POLL));
+    }
+    let reset_at = facts.record.media.as_ref().and_then(|media| media.reset_at);
+    let started = reset_at.or(facts.record.started_at).unwrap_or(facts.now);
     let age = facts.now.duration_since(started);
     if age < BOOT {
         return provisioned.wait(Some(time_until(facts.now, started.checked_add(BOOT).unwrap_or(Timestamp::MAX))));
@@ -181,16 +200,14 @@ fn not_joined(facts: &Facts<'_>, vm: &v1::Machine, provisioned: ProvisionedPlan)
         }
         Reading::Known(text) => Ok(text),
     };
-    let reported = match output {
-        Ok(text) if console::shows_failure(text) => {
-            Some(("BootFailed", format!("the boot failed; last lines of the console output:\n{}", console::end(text))))
-        }
+    let reported = match (output.as_ref().ok().and_then(|text| console::failure(text)), output) {
+        (Some(lines), _) => Some(("BootFailed", format!("the boot failed; console output:\n{lines}"))),
         _ if age < late => None,
-        Ok(text) => Some((
+        (None, Ok(text)) => Some((
             "NodeNotJoined",
             format!("the node has not joined the cluster; last lines of the console output:\n{}", console::end(text)),
         )),
-        Err(why) => Some(("NodeNotJoined", format!("the node has not joined the cluster, and {why}"))),
+        (None, Err(why)) => Some(("NodeNotJoined", format!("the node has not joined the cluster, and {why}"))),
     };
     match reported {
         None => provisioned.wait(Some(WATCH)),

@@ -64,6 +64,7 @@ fn busy(facts: &Facts<'_>, task: &Task, progress: u32) -> Decision {
         Work::GrowDisk => ("GrowingDisk", "a disk is being expanded"),
         Work::AttachMedia => ("AttachingMedia", "the boot medium is being attached"),
         Work::PowerOn => ("Starting", "the VM is being started"),
+        Work::Reset => ("Starting", "the VM is being restarted with its boot medium"),
         Work::DetachMedia => ("DetachingMedia", "the boot medium is being detached"),
         Work::PowerOff => ("WaitingForStop", stopping.as_str()),
         Work::Delete => ("Deleting", "the VM is being deleted"),

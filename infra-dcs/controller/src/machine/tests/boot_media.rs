@@ -99,3 +99,54 @@ fn reads_boot_data_only_before_first_start() {
     assert_eq!(media::digest_of(b"a"), media::digest_of(b"a"));
     assert_ne!(media::digest_of(b"a"), media::digest_of(b"b"));
 }
+
+fn without_medium(fixture: Fixture, uploading: bool) -> Fixture {
+    fixture.but(|fixture| (fixture.record.media, fixture.record.uploading) = (None, uploading))
+}
+
+#[test]
+fn uploads_medium_for_the_vm_when_it_has_all_disks() {
+    let cloned = || without_medium(Fixture::created().vm(Stopped, ""), false).requesting(DiskRequest::Attach);
+    assert_eq!(cloned().disk(Some(DiskPhase::Attaching), None).plan().step, Step::Wait);
+    let step = cloned().disk(Some(DiskPhase::Attached), Some("urn:vm")).with_disk().plan().step;
+    assert!(matches!(&step, Step::UploadMedia(vm) if vm.disks.len() == 1), "{step:?}");
+}
+
+#[rstest]
+#[case::of_earlier_release(Fixture::attempted(), Step::UploadMedia(Box::default()))]
+#[case::of_lost_vm(Fixture::created().no_vm(), Step::DeleteMedia)]
+fn does_not_forget_unrecorded_upload(#[case] fixture: Fixture, #[case] expected: Step) {
+    assert_eq!(without_medium(fixture, true).plan().step, expected);
+}
+
+#[test]
+fn deletes_second_vm_of_machine_without_medium() {
+    let mut fixture = without_medium(Fixture::created().no_vm().deleting(), false);
+    fixture.vms_of_attempt = Reading::Known(vec![v1::Machine { urn: "urn:x".into(), ..Default::default() }]);
+    assert_eq!(fixture.plan().step, Step::AdoptVm("urn:x".into()));
+}
+
+/// Returns a machine whose medium was attached `seconds` ago, after the start. `addresses` are those that running guest
+/// tools report.
+fn attached_late(seconds: i64, addresses: Option<&[&str]>) -> Fixture {
+    Fixture::running().started(seconds + 5, console("")).but(|fixture| {
+        fixture.record.media.as_mut().unwrap().attached_at = Some(ago(seconds));
+        if let (Reading::Known(Some(vm)), Some(addresses)) = (&mut fixture.vm, addresses) {
+            let addresses = addresses.iter().map(|address| (*address).to_owned()).collect();
+            (vm.tools_running, vm.nics) = (true, vec![v1::Nic { addresses, ..Default::default() }]);
+        }
+    })
+}
+
+#[rstest]
+#[case::may_be_reading(attached_late(100, Some(&[])), Step::Wait)]
+#[case::without_address(attached_late(130, Some(&["192.168.0.9"])), Step::Reset)]
+#[case::with_address(attached_late(900, Some(&["10.0.0.7"])), Step::Wait)]
+#[case::may_be_slow(attached_late(500, None), Step::Wait)]
+#[case::silent(attached_late(610, None), Step::Reset)]
+#[case::joined(joined(attached_late(610, None)), Step::DetachMedia)]
+#[case::in_time(attached_late(610, None).started(600, console("")), Step::Wait)]
+#[case::once(attached_late(900, None).but(|fixture| fixture.record.media.as_mut().unwrap().reset_at = Some(ago(700))), Step::Wait)]
+fn restarts_guest_that_missed_its_medium(#[case] fixture: Fixture, #[case] expected: Step) {
+    assert_eq!(fixture.plan().step, expected);
+}

@@ -105,6 +105,7 @@ impl Fixture {
         fixture
     }
 
+    /// Returns a machine with a boot medium but no VM, as earlier releases leave it.
     pub(super) fn uploaded() -> Self {
         let mut fixture = Self::attempted();
         fixture.record.media = Some(Media { path: "m.iso".into(), datastore: "urn:d".into(), ..Media::default() });

@@ -43,7 +43,7 @@ use fixture::{Fixture, ID, ago, from, now};
     Step::RecordEntry(Box::new(Fixture::new().pool.unwrap().spec.pool[0].network())))]
 #[case::holding(Fixture::holding(), Step::ResolvePlacement)]
 #[case::placed(Fixture::placed(), Step::BeginAttempt)]
-#[case::attempted(Fixture::attempted(), Step::UploadMedia)]
+#[case::attempted(Fixture::attempted().but(|fixture| fixture.vms_of_attempt = Reading::Known(vec![])), Step::CreateVm)]
 #[case::created_and_crashed(Fixture::uploaded().but(|fixture| fixture.vms_of_attempt = Reading::Known(vec![v1::Machine { urn: "urn:x".into(), ..Default::default() }])),
     Step::AdoptVm("urn:x".into()))]
 #[case::uploaded(Fixture::uploaded().but(|fixture| fixture.vms_of_attempt = Reading::Known(vec![])), Step::CreateVm)]
@@ -266,7 +266,7 @@ fn deletes_leftovers_of_failed_clone_before_next_attempt() {
 
 #[test]
 fn waits_for_late_calls_during_deletion() {
-    let mut fixture = Fixture::uploaded().deleting();
+    let mut fixture = Fixture::attempted().deleting();
     fixture.vms_of_attempt = Reading::Known(vec![]);
     fixture.record.attempt.as_mut().unwrap().at = ago(600);
     assert_eq!(fixture.plan().step, Step::Wait, "the last call may be more recent than the attempt");
@@ -275,7 +275,7 @@ fn waits_for_late_calls_during_deletion() {
         ..Fixture::uploaded().deleting()
     };
     let refused = refused.but(|refused| refused.vms_of_attempt = Reading::Known(vec![]));
-    assert_eq!(refused.plan().step, Step::DeleteMedia, "the site refused the last call");
+    assert_eq!(refused.plan().step, Step::ReleaseEntry, "the site refused the last call");
     fixture.machine.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(ago(120)));
     assert_eq!(fixture.plan().step, Step::DeleteMedia);
 }
@@ -290,9 +290,8 @@ fn waits_for_late_calls_during_deletion() {
     Step::AdoptVm("urn:x".into()))]
 #[case::lost_call_pending(Fixture::uploaded().but(|fixture| fixture.vms_of_attempt = Reading::Known(vec![])), Step::Wait)]
 #[case::upload_pending(Fixture::attempted().but(|fixture| fixture.vms_of_attempt = Reading::Known(vec![])), Step::Wait)]
-#[case::uploaded_and_crashed(Fixture::attempted().but(|fixture| {
-        fixture.vms_of_attempt = Reading::Known(vec![]);
-        fixture.record.attempt.as_mut().unwrap().at = ago(60);
+#[case::uploaded_and_crashed(Fixture::created().no_vm().but(|fixture| {
+        (fixture.record.media, fixture.vms_of_attempt) = (None, Reading::Known(vec![]));
     }), Step::DeleteMedia)]
 #[case::running(Fixture::running(), Step::BeginShutdown)]
 #[case::stopping(Fixture::running().task(Work::PowerOff, TaskState::Running), Step::Wait)]

@@ -1,4 +1,4 @@
-use std::process::Command;
+mod scripts;
 
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -7,16 +7,28 @@ use super::*;
 use crate::api::{machine::DiskSpec, pool};
 
 fn network() -> NetworkConfig {
-    let nic = pool::Nic { ip: Some("192.168.7.11".into()), mask: Some("24".into()), ..pool::Nic::default() };
+    let nic = pool::Nic {
+        ip: Some("192.168.7.11".into()),
+        mask: Some("24".into()),
+        gateway: Some("192.168.7.1".into()),
+        ..pool::Nic::default()
+    };
     NetworkConfig {
         ip: Some("10.77.1.1".into()),
         mask: Some("16".into()),
         gateway: Some("10.77.0.1".into()),
         dns: Some("10.77.0.1;10.77.0.2".into()),
         ipv6: Some("fd00::11".into()),
+        ipv6_gateway: Some("fe80::1".into()),
         addition_nic: vec![nic],
         ..NetworkConfig::default()
     }
+}
+
+/// Returns the NICs of the VM, which the site lists in any order.
+fn attached() -> Vec<v1::Nic> {
+    let nic = |sequence, mac: &str| v1::Nic { sequence, mac: mac.to_owned(), ..v1::Nic::default() };
+    vec![nic(1, "28:6e:d4:00:00:0b"), nic(0, "28-6E-D4-00-00-0A")]
 }
 
 fn disk(quantity: i64, path: &str) -> DiskSpec {
@@ -51,11 +63,13 @@ fn render_with(
         instance: "0b7c1f0e-8d2f-4a39-9c1a-2f6d3b5a9e10",
         hostname: "node-1",
         network: &network,
+        nics: &attached(),
         disks: &disks,
         kubelet: Some(&kubelet),
         encryption,
         load_balancer,
         format,
+        layout: BootMediaLayout::default(),
         value,
     };
     render(&input).unwrap()
@@ -69,7 +83,7 @@ fn ignition_data() -> Vec<u8> {
     serde_json::to_vec(&json!({
         "ignition": {"version": "2.3.0"},
         "storage": {"files": [
-            file("/etc/kubeadm.yml", "provider-id: PROVIDER_ID\nnode-ip: NODE_IP\n"),
+            file("/etc/kubeadm.yml", "kind: InitConfiguration\nprovider-id: PROVIDER_ID\nnode-ip: NODE_IP\n"),
             file("/etc/kubernetes/encryption-provider.conf", "the user's own\n"),
         ]},
         "systemd": {"units": [{"name": "kubeadm.service", "enabled": true, "contents": "[Unit]\n"}]},
@@ -83,7 +97,7 @@ fn readable(document: &[u8]) -> Value {
     let files = document.storage.files.iter().map(|file| {
         let content = String::from_utf8(file.content().unwrap()).unwrap();
         let lines: Vec<_> = content.lines().collect();
-        let shown = if file.path == DISK_SETUP_PATH { json!("(its own snapshot)") } else { json!(lines) };
+        let shown = if content.starts_with("#!") { json!("(a script)") } else { json!(lines) };
         (file.path.clone(), json!({"mode": format!("{:o}", file.mode.unwrap()), "content": shown}))
     });
     Value::Object(files.collect())
@@ -98,22 +112,92 @@ fn adds_machine_files_to_ignition() {
 
 #[test]
 fn adds_machine_files_and_config_drive_to_cloud_config() {
-    let value = b"## template: jinja\n#cloud-config\n\nwrite_files:\n-   path: /run/kubeadm/kubeadm.yaml\n    content: |\n      node-ip: NODE_IP\nruncmd:\n  - 'kubeadm init'\n";
+    let value = b"## template: jinja\n#cloud-config\n\nwrite_files:\n-   path: /run/kubeadm/kubeadm.yaml\n    content: |\n      kind: InitConfiguration\n      node-ip: NODE_IP\nruncmd:\n  - 'kubeadm init'\n";
     let data = rendered(Format::CloudConfig, value, Some("generated"));
     let text = String::from_utf8(data.user_data).unwrap();
     assert!(text.starts_with("## template: jinja\n#cloud-config\n"));
     let document: Value = serde_saphyr::from_str(&text).unwrap();
-    assert_eq!(document["runcmd"], json!(["kubeadm init"]));
     let files: Vec<_> = document["write_files"].as_array().unwrap().iter().map(|file| file["path"].clone()).collect();
     insta::assert_json_snapshot!(
         "cloud",
         json!({
             "files": files,
+            "runcmd": document["runcmd"],
             "kubeadm": document["write_files"][0],
             "meta_data": serde_json::from_slice::<Value>(&data.meta_data).unwrap(),
             "network_data": serde_json::from_slice::<Value>(&data.network_data).unwrap(),
         })
     );
+}
+
+#[test]
+fn orders_kubeadm_after_disks_address_and_containerd() {
+    let document = ::ignition::parse(&rendered(Format::Ignition, &ignition_data(), None).user_data).unwrap();
+    let [kubeadm, disks] = document.systemd.units.as_slice() else { panic!("{:?}", document.systemd.units) };
+    assert_eq!((disks.name.as_str(), disks.enabled), ("disk-setup.service", Some(true)));
+    assert_eq!((kubeadm.enabled, kubeadm.contents.as_deref()), (Some(true), Some("[Unit]\n")));
+    insta::assert_snapshot!("kubeadm_dropin", kubeadm.dropins[0].contents.as_ref().unwrap());
+}
+
+#[test]
+fn sets_up_disks_where_the_user_calls_the_script() {
+    const CALL: &str = "if [ -f /etc/disk-setup.sh ]; then bash /etc/disk-setup.sh; fi";
+    for (commands, position) in [
+        (json!(["install xfsprogs", CALL, "kubeadm join"]), 2),
+        (json!(["other", "kubeadm join"]), 1),
+        (json!(["other", "kubeadm init", CALL]), 1),
+        (json!(null), 1),
+    ] {
+        let value = format!("#cloud-config\nruncmd: {commands}\n");
+        let text = String::from_utf8(rendered(Format::CloudConfig, value.as_bytes(), None).user_data).unwrap();
+        let document: Value = serde_saphyr::from_str(&text).unwrap();
+        assert_eq!(document["runcmd"][position], "bash /etc/disk-setup.sh || exit 1", "{commands}");
+    }
+}
+
+#[test]
+fn matches_nics_by_name_without_valid_mac_address() {
+    let reported = [v1::Nic { mac: "a\nb".into(), ..v1::Nic::default() }];
+    let nics = network::nics(&network(), &reported).unwrap();
+    let texts: Vec<_> = network::profiles(&nics).map(|file| String::from_utf8(file.content).unwrap()).collect();
+    assert!(texts[0].contains("\ninterface-name=eth0\n") && texts[3].contains("\nName=eth1\n"), "{texts:?}");
+    let data: Value = serde_json::from_slice(&network::network_data(&nics).unwrap()).unwrap();
+    assert_eq!(data["links"][0]["name"], "eth0");
+}
+
+#[test]
+fn advertises_primary_address_unless_user_chose_one() {
+    let advertised = |text: &str, pointer: &str| {
+        let changed = advertise_address::set(&format!("---\nkind:   ClusterConfiguration\n---\n{text}"), "10.0.0.7");
+        let last = changed.strip_prefix("---\nkind:   ClusterConfiguration\n---\n").unwrap();
+        let document: Value = serde_saphyr::from_str(last).unwrap();
+        document.pointer(&format!("{pointer}/localAPIEndpoint")).cloned()
+    };
+    let primary = json!({"advertiseAddress": "10.0.0.7"});
+    assert_eq!(advertised("kind: InitConfiguration\n", ""), Some(primary.clone()));
+    assert_eq!(advertised("kind: JoinConfiguration\ncontrolPlane: {}\n", "/controlPlane"), Some(primary));
+    assert_eq!(advertised("kind: JoinConfiguration\n", "/controlPlane"), None);
+    let own = "kind: InitConfiguration\nlocalAPIEndpoint: {advertiseAddress: own}\n";
+    assert_eq!(advertised(own, ""), Some(json!({"advertiseAddress": "own"})));
+}
+
+#[test]
+fn recognizes_static_pod_of_user_for_virtual_address() {
+    let file = |path: &str, content: &str| json!({"path": path, "content": content});
+    let pod = |content: &str| file("/etc/kubernetes/manifests/own.yaml", content);
+    for (files, commands, expected) in [
+        (json!([pod("address: 10.0.0.1")]), "", true),
+        (json!([pod("own"), file("/etc/own.conf", "10.0.0.1/32")]), "", true),
+        (json!([]), "generate --address 10.0.0.1 > /etc/kubernetes/manifests/own.yaml", true),
+        (json!([pod("10.0.0.10"), file("/run/kubeadm/kubeadm.yaml", "10.0.0.1:6443")]), "", false),
+        (json!([file("/etc/environment", "NO_PROXY=10.0.0.1")]), "", false),
+    ] {
+        let value = json!({"write_files": files, "runcmd": [commands]}).to_string();
+        assert_eq!(is_served_by_user(Format::CloudConfig, value.as_bytes(), "10.0.0.1"), expected, "{value}");
+    }
+    let files = [::ignition::v3::File::new("/etc/kubernetes/manifests/own.yaml", b"10.0.0.1", 0o600)];
+    let value = json!({"ignition": {"version": "3.3.0"}, "storage": {"files": files}}).to_string();
+    assert!(is_served_by_user(Format::Ignition, value.as_bytes(), "10.0.0.1"));
 }
 
 #[test]
@@ -149,7 +233,7 @@ fn serves_virtual_address_with_static_pod() {
     insta::assert_snapshot!("keepalived", String::from_utf8_lossy(&configuration.content));
     let pod: Pod = serde_saphyr::from_str(&String::from_utf8_lossy(&manifest.content)).unwrap();
     assert_eq!(pod.spec.unwrap().containers[0].image.as_deref(), Some("registry/k:1"));
-    assert_eq!(configuration.path(), "/etc/keepalived/keepalived.conf");
+    assert_eq!(configuration.path, "/etc/keepalived/keepalived.conf");
 
     let files = virtual_address::files(&balancer(&json!({"interface": "bond0"})));
     assert!(String::from_utf8_lossy(&files[0].content).contains("interface bond0\n"));
@@ -196,70 +280,41 @@ fn rejects_invalid_input_with_reason() {
         (NetworkConfig { mask: Some("255.0.0.0".into()), ..network() }, "mask \"255.0.0.0\""),
         (NetworkConfig { dns: Some("10.0.0.1,10.0.0.2".into()), ..network() }, "separate servers with ';'"),
     ] {
-        let error = network::nics(&change).unwrap_err().to_string();
+        let error = network::nics(&change, &[]).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
 
-fn entry_disks(used: bool) -> Vec<Disk> {
-    let disk = |slot: i64, path: Option<&str>| pool::PersistentDisk {
+#[test]
+fn lists_disks_as_the_vm_has_them() {
+    let persistent = |slot: i64, path: Option<&str>, options: &[&str]| pool::PersistentDisk {
         slot,
         quantity_gb: 40,
         path: path.map(str::to_owned),
-        format: path.map(|_| "xfs".to_owned()),
+        options: options.iter().map(|option| (*option).to_owned()).collect(),
         ..pool::PersistentDisk::default()
     };
-    disks::of_entry(&[disk(2, None), disk(0, Some("/var/cpaas"))], 3, |_| used)
-}
-
-#[test]
-fn orders_entry_disks_after_template_disks() {
-    let all = entry_disks(true);
-    let placed: Vec<_> = all.iter().map(|disk| (disk.sequence, disk.slot, disk.expects_data)).collect();
-    assert_eq!(placed, [(5, Some(0), true), (7, Some(2), true)], "system, three disks, one empty number, then slots");
-    let script = disks::script("an-instance", &[template_disks(), all].concat()).unwrap();
-    assert!(script.contains("setup_disk 4 5 40 '' '/var/cpaas' 'xfs' 'defaults' 'keep' 'data'\n"), "{script}");
-    assert!(script.contains("setup_disk 5 7 40 '' '' '' 'defaults' 'keep' 'data'\n"), "no path, no format: left raw");
-}
-
-/// Runs the script for a disk on which `blkid` behaves as given. Returns whether it succeeded, and the commands that it
-/// ran.
-fn set_up(used: bool, blkid: &str) -> (bool, String) {
-    let script = disks::script("an-instance", &entry_disks(used)[..1]).unwrap();
-    let stubs = "find_device() { echo /dev/vdx; }\nmounted_disk() { :; }\nmkfs.xfs() { echo MKFS; }\nmount_disk() { echo MOUNT; }\n";
-    let script = script.replace("setup_disk 1 ", &format!("{stubs}blkid() {{ {blkid}; }}\nsetup_disk 1 "));
-    let run = Command::new("bash").args(["-c", &script]).output().unwrap();
-    let output = [run.stdout, run.stderr].concat();
-    (run.status.success(), String::from_utf8_lossy(&output).into_owned())
-}
-
-#[test]
-fn never_formats_disk_with_data() {
-    const BLANK: &str = "return 2";
-    const FILE_SYSTEM: &str = r#"case "$*" in *" TYPE "*) echo xfs ;; esac"#;
-    const PARTITIONS: &str = r#"case "$*" in *PTTYPE*) echo gpt ;; *) return 2 ;; esac"#;
-    for (used, blkid, expected, formats) in [
-        (false, BLANK, true, true),
-        // The disk was used before, but has no file system.
-        (true, BLANK, false, false),
-        (true, FILE_SYSTEM, true, false),
-        (false, FILE_SYSTEM, true, false),
-        (false, PARTITIONS, false, false),
-        // blkid fails if it finds several signatures.
-        (false, "return 8", false, false),
-    ] {
-        let (succeeded, output) = set_up(used, blkid);
-        assert_eq!((succeeded, output.contains("MKFS")), (expected, formats), "{used} {blkid}: {output}");
-        assert_eq!(output.contains("MOUNT"), expected, "{output}");
-    }
-}
-
-#[test]
-fn generates_valid_disk_script() {
-    let script = disks::script("an-instance", &template_disks()).unwrap();
-    let calls = script.split("ln -s /var/lib/containerd/pods /var/log/pods\n}\n").nth(1).unwrap();
-    insta::assert_snapshot!("disk_calls", calls);
-    let checked = Command::new("bash").args(["-n", "-c", &script]).status().unwrap();
-    assert!(checked.success());
-    assert!(disks::script("an-instance", &[]).is_none());
+    let entry =
+        [persistent(2, None, &[]), persistent(0, Some("/var/cpaas"), &[]), persistent(1, Some("/a"), &["-Lown"])];
+    let declared = [template_disks(), disks::of_entry(&entry, 3, |slot| slot == 0)].concat();
+    let attached = [
+        (1, 40, "11111111-8d2f-4a39-9c1a-2f6d3b5a9e10"),
+        (2, 100, "2222222A-8d2f-4a39-9c1a-2f6d3b5a9e10"),
+        // These differ only in characters that a guest may not see.
+        (3, 100, "33333333-8d2f-4a39-9c1a-2f6d3b5a9e10"),
+        (4, 10, "33333333-8d2f-4a39-9000-000000000000"),
+        (5, 50, "5"),
+        (9, 7, "99999999-8d2f-4a39-9c1a-2f6d3b5a9e10"),
+    ];
+    let attached = attached.map(|(sequence, size_gib, serial)| v1::Disk {
+        sequence,
+        size_gib,
+        serial: serial.into(),
+        ..Default::default()
+    });
+    let script = disks::script("@DISKS@", &disks::as_attached(declared, &attached)).unwrap();
+    let calls: Vec<_> =
+        script.lines().filter(|line| line.starts_with("  \"$1\"") || line.starts_with("STATE")).collect();
+    insta::assert_snapshot!("disk_calls", calls.join("\n"));
+    assert!(disks::script("an-instance", &disks::as_attached(Vec::new(), &attached)).is_none());
 }
