@@ -15,7 +15,7 @@ pub fn write(path: &Path, document: &Value) {
 /// an enabled unit.
 pub fn ignition(name: &str, address: &str, files: &[(&str, u32, &str)], (unit, contents): (&str, &str)) -> Value {
     let profile = format!(
-        "[connection]\nid=eth0\ntype=ethernet\ninterface-name=eth0\n[ipv4]\nmethod=manual\naddress1={address}\n[ipv6]\n\
+        "[connection]\nid=eth0\ntype=ethernet\ninterface-name=ens3\n[ipv4]\nmethod=manual\naddress1={address}\n[ipv6]\n\
          method=disabled\n"
     );
     let hostname = format!("{name}\n");

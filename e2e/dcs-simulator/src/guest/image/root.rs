@@ -71,15 +71,7 @@ pub const FILES: &[RootFile] = &[
     file("usr/lib/sandbox/pod-network", 0o755, include_str!("rootfs/pod-network.sh")),
     file("usr/share/sandbox/pod-network-rbac.yaml", 0o644, include_str!("rootfs/pod-network-rbac.yaml")),
     file("etc/systemd/journald.conf.d/sandbox.conf", 0o644, include_str!("rootfs/journald.conf")),
-    file("etc/systemd/system.conf.d/shutdown.conf", 0o644, include_str!("rootfs/shutdown.conf")),
-    // Writes the output of the provider's kubeadm unit to the console.
-    file("usr/lib/systemd/system/kubeadm.service.d/console.conf", 0o644, include_str!("rootfs/console.conf")),
     file("etc/NetworkManager/conf.d/sandbox.conf", 0o644, include_str!("rootfs/networkmanager.conf")),
-    file(
-        "usr/lib/systemd/system/NetworkManager-wait-online.service.d/sandbox.conf",
-        0o644,
-        include_str!("rootfs/wait-online.conf"),
-    ),
     file("etc/cloud/cloud.cfg.d/99-sandbox.cfg", 0o644, include_str!("rootfs/cloud.cfg")),
     file("etc/sysctl.d/90-kubernetes.conf", 0o644, include_str!("rootfs/sysctl.conf")),
 ];

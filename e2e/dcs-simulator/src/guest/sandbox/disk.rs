@@ -26,13 +26,16 @@ pub struct Device {
     pub name: String,
     /// Minor number of the loop device.
     pub minor: u32,
+    /// Serial number.
+    #[serde(default)]
+    pub serial: String,
 }
 
-/// Returns the names and backing files of the data disks, sorted by sequence number. The system disk is `vda`.
-pub fn names(disks: &[GuestDisk]) -> Vec<(String, PathBuf)> {
+/// Returns the data disks with their names, sorted by sequence number. The system disk is `vda`.
+pub fn names(disks: &[GuestDisk]) -> Vec<(String, &GuestDisk)> {
     let mut data: Vec<_> = disks.iter().filter(|disk| !disk.system).collect();
     data.sort_by_key(|disk| disk.sequence);
-    data.into_iter().enumerate().map(|(index, disk)| (device_name(index + 1), disk.path.clone())).collect()
+    data.into_iter().enumerate().map(|(index, disk)| (device_name(index + 1), disk)).collect()
 }
 
 /// Returns `vda` for index 0, and `vdaa` for index 26.
@@ -138,8 +141,8 @@ mod tests {
 
     #[test]
     fn names_data_disks_by_sequence_number() {
-        let named = names(&[disk(7, false), disk(1, true), disk(2, false)]);
-        assert_eq!(named, [("vdb".to_owned(), "/v/2".into()), ("vdc".to_owned(), "/v/7".into())]);
+        let disks = [disk(7, false), disk(1, true), disk(2, false)];
+        assert_eq!(names(&disks), [("vdb".to_owned(), &disks[2]), ("vdc".to_owned(), &disks[0])]);
         assert_eq!(device_name(25), "vdz");
         assert_eq!(device_name(26), "vdaa");
         assert_eq!(device_name(53), "vdbb");

@@ -20,6 +20,8 @@ use super::launch::Launch;
 const IGNITION_LABEL: &str = "ignition";
 /// Ignition configuration on the medium.
 const IGNITION_FILE: &str = "ignition/config.ign";
+/// User data on a config drive.
+const USER_DATA: &str = "openstack/latest/user_data";
 /// Labels of a config drive.
 const CONFIG_DRIVE_LABELS: [&str; 2] = ["config-2", "CONFIG-2"];
 /// Directory in which cloud-init finds the content of a config drive.
@@ -67,7 +69,10 @@ pub fn extract(image: Option<&Path>, dir: &Path) -> Result<Medium> {
             if !dir.join("openstack").is_dir() {
                 bail!("medium `{label}` has no directory openstack");
             }
-            Ok(Medium::ConfigDrive(dir.to_owned()))
+            // The image stands for those with Ignition and for those with cloud-init, of which only the first read JSON.
+            let user_data = dir.join(USER_DATA);
+            let is_json = fs::read(&user_data).is_ok_and(|bytes| bytes.starts_with(b"{"));
+            Ok(if is_json { Medium::Ignition(user_data) } else { Medium::ConfigDrive(dir.to_owned()) })
         }
         label => {
             eprintln!("The guest does not read media with the label `{label}`.");
@@ -84,13 +89,14 @@ pub fn provide(launch: &Launch, vm_dir: &Path, root: &Path) -> Result<()> {
         Medium::ConfigDrive(tree) => mount_config_drive(tree, root)?,
         _ => {}
     }
-    // Without a config drive, cloud-init would wait for one and use defaults.
+    // Images for Ignition have no cloud-init. Once it has read a config drive, it also runs at boots without one.
     let disabled = root.join("etc/cloud/cloud-init.disabled");
     match &launch.medium {
         Medium::ConfigDrive(_) => match fs::remove_file(&disabled) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}
         },
+        _ if done.exists() => {}
         _ => fs::write(&disabled, "")?,
     }
     fs::write(done, "")?;

@@ -247,6 +247,12 @@ fn mount_devices(launch: &Launch, root: &Path) -> Result<()> {
     }
     fs::create_dir_all(dev.join("net"))?;
     node(&dev.join("net/tun"), rustix::fs::FileType::CharacterDevice, 0o666, 10, 200)?;
+    let by_id = dev.join("disk/by-id");
+    fs::create_dir_all(&by_id)?;
+    for disk in launch.disks.iter().filter(|disk| !disk.serial.is_empty()) {
+        // The link of udev. VIRTIO disks show 20 characters of their serial number.
+        std::os::unix::fs::symlink(format!("../../{}", disk.name), by_id.join(format!("virtio-{:.20}", disk.serial)))?;
+    }
     for disk in &launch.disks {
         node(&dev.join(&disk.name), rustix::fs::FileType::BlockDevice, 0o660, LOOP_MAJOR, disk.minor)?;
     }

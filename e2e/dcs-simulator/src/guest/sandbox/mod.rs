@@ -185,8 +185,9 @@ impl Site {
         system_disk::prepare(&dir, spec.disks.iter().find(|disk| disk.system)).context("system disk")?;
         remove_start_files(&dir).context("directory")?;
         let medium = first_boot::extract(spec.cdrom.as_deref(), &dir.join("medium")).context("CD-ROM")?;
-        for (name, file) in disk::names(&spec.disks) {
-            resources.disks.push(Device { name, minor: disk::attach(&file).await? });
+        for (name, data) in disk::names(&spec.disks) {
+            let minor = disk::attach(&data.path).await?;
+            resources.disks.push(Device { name, minor, serial: data.serial.clone() });
         }
         resources.has_groups = true;
         let groups = self.groups.add(&spec.id, spec.cpus, spec.memory_mb)?;

@@ -10,7 +10,8 @@ use super::command;
 pub async fn attach(bridge: &str, id: &str, nic: &GuestNic, pid: i32) -> Result<()> {
     let port = port_name(id, nic.index);
     let pid = pid.to_string();
-    let name = format!("eth{}", nic.index);
+    // udev gives NICs such names, after their PCI slots.
+    let name = format!("ens{}", nic.index + 3);
     // A killed simulator can have left the port.
     detach(id, nic.index).await;
     ip(&["link", "add", &port, "type", "veth", "peer", "name", &name, "address", &nic.mac, "netns", &pid]).await?;
