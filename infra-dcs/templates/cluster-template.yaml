@@ -95,8 +95,6 @@ spec:
         printf '%s\n[host]\n' "$ca"
         if [ -n "$mirror" ]; then printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\n%s\n' "$mirror" "$ca"; fi
     preKubeadmCommands:
-    # The provider writes this script if the machine has disks to format and mount.
-    - if [ -f /etc/disk-setup.sh ]; then bash /etc/disk-setup.sh || exit 1; fi
     - sh /etc/containerd/registry-setup.sh || exit 1
     initConfiguration:
       patches:
@@ -287,8 +285,6 @@ spec:
           printf '%s\n[host]\n' "$ca"
           if [ -n "$mirror" ]; then printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\n%s\n' "$mirror" "$ca"; fi
       preKubeadmCommands:
-      # The provider writes this script if the machine has disks to format and mount.
-      - if [ -f /etc/disk-setup.sh ]; then bash /etc/disk-setup.sh || exit 1; fi
       - sh /etc/containerd/registry-setup.sh || exit 1
       joinConfiguration:
         patches:

@@ -115,9 +115,10 @@ spec:
                             type: string
                           image:
                             description: |-
-                              image is a container image with keepalived and curl. If it is set with `type: internal`, the provider adds a
-                              static pod with this image to new control plane machines, which serves the virtual IP address. Once the
-                              infrastructure is ready, it can be changed, but not added or removed. Ignored with `type: external`.
+                              image is a container image with keepalived and curl. With `type: internal`, the provider adds a static pod with
+                              this image to new control plane machines, which serves the virtual IP address. Defaults to the provider's flag
+                              `--load-balancer-image`, except in clusters whose first machine was created without that pod or had its own.
+                              Once the infrastructure is ready, it can be changed, but not added or removed. Ignored with `type: external`.
                             maxLength: 512
                             pattern: ^[A-Za-z0-9._:/@-]+$
                             type: string
@@ -141,8 +142,7 @@ spec:
                             description: |-
                               type selects the component that serves the address. `external`: a load balancer that you operate; it forwards
                               TCP connections to the control plane machines. `internal`: a virtual IP address that the control plane machines
-                              serve themselves, by a static pod that the provider adds if `image` is set, or by one in the
-                              KubeadmControlPlane's `files`.
+                              serve themselves, by a static pod that the provider adds, or by one in the KubeadmControlPlane's `files`.
                             enum:
                             - internal
                             - external

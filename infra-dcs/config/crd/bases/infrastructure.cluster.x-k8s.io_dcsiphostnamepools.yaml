@@ -82,8 +82,8 @@ spec:
                             type: string
                           gateway:
                             description: |-
-                              gateway is the IPv4 address of a gateway in the subnet of `ip`. Leave it empty unless the node needs it: it may
-                              replace the default route of the primary NIC.
+                              gateway is the IPv4 address of a gateway in the subnet of `ip`. Default routes are preferred in the order of
+                              their NICs, starting with the primary NIC.
                             type: string
                           ip:
                             description: |-
@@ -94,6 +94,11 @@ spec:
                             description: |-
                               ipv6 is an additional IPv6 address of the NIC, such as `fd00::7` or `fd00::7/64`. The prefix length defaults to
                               64.
+                            type: string
+                          ipv6Gateway:
+                            description: |-
+                              ipv6Gateway is the IPv6 address of the default gateway: a link-local address, or one in the subnet of `ipv6`.
+                              Without it, the NIC has no IPv6 default route.
                             type: string
                           mask:
                             description: |-
@@ -142,6 +147,11 @@ spec:
                       description: |-
                         ipv6 is an additional IPv6 address of the VM's primary NIC, such as `fd00::7` or `fd00::7/64`. The prefix length
                         defaults to 64.
+                      type: string
+                    ipv6Gateway:
+                      description: |-
+                        ipv6Gateway is the IPv6 address of the default gateway: a link-local address, or one in the subnet of `ipv6`.
+                        Without it, the NIC has no IPv6 default route.
                       type: string
                     machineName:
                       description: |-

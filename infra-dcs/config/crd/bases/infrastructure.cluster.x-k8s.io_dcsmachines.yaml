@@ -60,6 +60,16 @@ spec:
               are set after creation. `stopTimeoutSeconds` can be changed; to change anything else, change the template and roll
               out new machines.
             properties:
+              bootMediaLayout:
+                description: |-
+                  bootMediaLayout selects where the guest finds boot data in the format `ignition`. `Ignition`, the default, is a CD
+                  with the label `ignition` and the file `ignition/config.ign`. `ConfigDrive` is a CD with the label `config-2` and the
+                  file `openstack/latest/user_data`, which Ignition reads on its platform `openstack`. Boot data for cloud-init is
+                  always on a config drive.
+                enum:
+                - Ignition
+                - ConfigDrive
+                type: string
               ipHostPoolRef:
                 description: |-
                   ipHostPoolRef names the `DCSIpHostnamePool`, in the namespace of this object, from which the machine claims its
@@ -323,8 +333,8 @@ spec:
                       type: string
                     gateway:
                       description: |-
-                        gateway is the IPv4 address of a gateway in the subnet of `ip`. Leave it empty unless the node needs it: it may
-                        replace the default route of the primary NIC.
+                        gateway is the IPv4 address of a gateway in the subnet of `ip`. Default routes are preferred in the order of
+                        their NICs, starting with the primary NIC.
                       type: string
                     ip:
                       description: |-
@@ -335,6 +345,11 @@ spec:
                       description: |-
                         ipv6 is an additional IPv6 address of the NIC, such as `fd00::7` or `fd00::7/64`. The prefix length defaults to
                         64.
+                      type: string
+                    ipv6Gateway:
+                      description: |-
+                        ipv6Gateway is the IPv6 address of the default gateway: a link-local address, or one in the subnet of `ipv6`.
+                        Without it, the NIC has no IPv6 default route.
                       type: string
                     mask:
                       description: |-
@@ -512,8 +527,8 @@ spec:
                           type: string
                         gateway:
                           description: |-
-                            gateway is the IPv4 address of a gateway in the subnet of `ip`. Leave it empty unless the node needs it: it may
-                            replace the default route of the primary NIC.
+                            gateway is the IPv4 address of a gateway in the subnet of `ip`. Default routes are preferred in the order of
+                            their NICs, starting with the primary NIC.
                           type: string
                         ip:
                           description: |-
@@ -524,6 +539,11 @@ spec:
                           description: |-
                             ipv6 is an additional IPv6 address of the NIC, such as `fd00::7` or `fd00::7/64`. The prefix length defaults to
                             64.
+                          type: string
+                        ipv6Gateway:
+                          description: |-
+                            ipv6Gateway is the IPv6 address of the default gateway: a link-local address, or one in the subnet of `ipv6`.
+                            Without it, the NIC has no IPv6 default route.
                           type: string
                         mask:
                           description: |-
@@ -565,6 +585,9 @@ spec:
                     type: string
                   ipv6:
                     description: ipv6 is the IPv6 address of the primary NIC.
+                    type: string
+                  ipv6Gateway:
+                    description: ipv6Gateway is the IPv6 address of the default gateway.
                     type: string
                   machineName:
                     description: >-

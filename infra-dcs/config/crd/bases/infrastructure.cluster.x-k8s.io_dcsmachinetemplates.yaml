@@ -76,6 +76,16 @@ spec:
                       spec is the spec of the `DCSMachine` objects that are created from this template. `providerID` and `vmUrn` must
                       be empty.
                     properties:
+                      bootMediaLayout:
+                        description: |-
+                          bootMediaLayout selects where the guest finds boot data in the format `ignition`. `Ignition`, the default, is a CD
+                          with the label `ignition` and the file `ignition/config.ign`. `ConfigDrive` is a CD with the label `config-2` and the
+                          file `openstack/latest/user_data`, which Ignition reads on its platform `openstack`. Boot data for cloud-init is
+                          always on a config drive.
+                        enum:
+                        - Ignition
+                        - ConfigDrive
+                        type: string
                       ipHostPoolRef:
                         description: |-
                           ipHostPoolRef names the `DCSIpHostnamePool`, in the namespace of this object, from which the machine claims its

@@ -22,6 +22,4 @@ files:
   content: |
     # include registry-setup.sh
 preKubeadmCommands:
-# The provider writes this script if the machine has disks to format and mount.
-- if [ -f /etc/disk-setup.sh ]; then bash /etc/disk-setup.sh || exit 1; fi
 - sh /etc/containerd/registry-setup.sh || exit 1
