@@ -242,8 +242,12 @@ impl Explainer<'_> {
         if !found.iter().any(|finding| finding.state == State::Blocked) {
             let probe = condition(view.object, "RemoteConnectionProbe").filter(|_| view.is_initialized());
             let probe = probe.into_iter().map(|probe| (view.object, probe));
-            let allowed =
-                view.health_checks.iter().filter_map(|check| Some((*check, condition(check, "RemediationAllowed")?)));
+            // Core also counts Machines that are starting, so a new cluster exceeds the limit without any failure.
+            let has_failed = |machine: &MachineView<'_>| {
+                condition(machine.object, "HealthCheckSucceeded").is_some_and(|check| check.status == "False")
+            };
+            let checks = view.health_checks.iter().filter(|_| view.machines().any(has_failed));
+            let allowed = checks.filter_map(|check| Some((*check, condition(check, "RemediationAllowed")?)));
             let remaining = probe.chain(allowed).filter(|(_, condition)| condition.status == "False");
             found.extend(remaining.map(|(object, condition)| self.finding(object, &condition, last_change(object))));
         }

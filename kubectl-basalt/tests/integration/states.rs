@@ -129,6 +129,26 @@ fn names_the_budget_that_blocks_a_drain() {
 }
 
 #[test]
+fn health_check_blocks_only_if_a_machine_has_failed_it() {
+    let now = states().into_iter().find(|state| state.name == "done").unwrap().now.to_string();
+    let condition = |type_: &str, status: &str, reason: &str| json!({"type": type_, "status": status, "reason": reason, "lastTransitionTime": now});
+    for (status, reason, blocks) in [("True", "HealthCheckSucceeded", false), ("False", "UnhealthyNode", true)] {
+        let mut state = changed("done", "Machine/demo-kcp-84l6s", |machine| {
+            set_condition(machine, condition("HealthCheckSucceeded", status, reason));
+        });
+        let check = json!({
+            "apiVersion": "cluster.x-k8s.io/v1beta2", "kind": "MachineHealthCheck", "spec": {"clusterName": "demo"},
+            "metadata": {"name": "all", "namespace": "cpaas-system", "labels": {"cluster.x-k8s.io/cluster-name": "demo"}},
+            "status": {"conditions": [condition("RemediationAllowed", "False", "TooManyUnhealthy")]},
+        });
+        state.objects.insert("MachineHealthCheck/all".to_owned(), check);
+        let report = state.explain(None).unwrap();
+        let blockers = &report.clusters[0].explanation.blockers;
+        assert_eq!(blockers.iter().any(|blocker| blocker.object.name == "all"), blocks, "{reason}");
+    }
+}
+
+#[test]
 fn explains_each_condition_of_the_infrastructure() {
     let conditions = [
         ("FailureDomainsReady", "ComputeClusterNotFound", Actor::User),
