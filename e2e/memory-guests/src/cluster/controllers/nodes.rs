@@ -79,6 +79,8 @@ fn update_taints(context: &Context<'_>, node: &Value) {
     taints.extend(missing.map(|(key, effect)| json!({"key": key, "effect": effect, "timeAdded": context.now})));
     if taints != present {
         let taints = if taints.is_empty() { Value::Null } else { taints.into() };
-        let _ = context.api.merge(NODES, "", name(node), json!({"spec": {"taints": taints}}));
+        // Without the version, the patch would remove a taint that kubeadm has added since the list.
+        let metadata = json!({"resourceVersion": node["metadata"]["resourceVersion"]});
+        let _ = context.api.merge(NODES, "", name(node), json!({"metadata": metadata, "spec": {"taints": taints}}));
     }
 }
