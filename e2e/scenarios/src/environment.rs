@@ -199,11 +199,12 @@ impl Environment {
         if self.adapter.ended().is_some_and(has_crashed) {
             self.adapter = self.site.start_adapter(&self.inputs, &self.dir, &self.crash_points)?;
         }
-        let managers = self.managers.iter_mut().map(|(_, process)| process);
-        let others = self.site.process.iter_mut().chain([&mut self.adapter]).chain(&mut self.management.processes);
+        // A process that has crashed since then is restarted by the next call.
+        let ours = self.managers.iter_mut().map(|(_, process)| process).chain([&mut self.adapter]);
+        let others = self.site.process.iter_mut().chain(&mut self.management.processes);
         let mut ended = Vec::new();
-        for process in managers.chain(others) {
-            if let Some(status) = process.ended() {
+        for (process, can_crash) in ours.map(|process| (process, true)).chain(others.map(|process| (process, false))) {
+            if let Some(status) = process.ended().filter(|status| !(can_crash && has_crashed(*status))) {
                 ended.push(format!("{} ({status})", process.name()));
             }
         }
