@@ -46,6 +46,10 @@ impl Prepared {
         command::output(Command::new(self.binaries.join("basalt-dcs-simulator")).arg("probe")).map(drop)
     }
 
+    fn has_kvm(&self) -> bool {
+        command::output(Command::new(self.binaries.join("basalt-dcs-simulator")).args(["probe", "--kvm"])).is_ok()
+    }
+
     /// Prepares sandbox guests: installs system packages and builds images. If the kernel does not support such guests,
     /// it fails before it installs anything.
     fn make_ready_for_sandboxes(&self, progress: &Progress) -> Result<()> {
@@ -168,17 +172,23 @@ pub fn demo(options: &Demo, progress: &Progress) -> Result<ExitCode> {
         packages::ensure(progress)?;
     }
     let prepared = prepare_processes(assets, Build::Debug, progress)?;
-    let (guests, why) = choose(options.guests, is_root, || prepared.make_ready_for_sandboxes(progress))?;
+    let (mut guests, why) = choose(options.guests, is_root, || prepared.make_ready_for_sandboxes(progress))?;
     if let Some(why) = why {
         progress.line(format!("{why}: the machines are models in memory (--guests)."));
     }
     if is_qemu {
         packages::ensure(progress)?;
+        if !prepared.has_kvm() && options.replicas.workers != Some(0) {
+            progress.line("Without KVM, a control plane takes all of two cores, so only the workers run in QEMU.");
+            prepared.probe().context("use a host with KVM, or --workers 0")?;
+            guests = Guests::Sandbox;
+        }
         prepared.build_images(None)?;
         qemu::prepare(&prepared, image::NODE_IMAGE, progress)?;
     }
     let mut e2e = prepared.e2e();
     e2e.args(["demo", "--guests", &name(guests), "--boot", &name(options.boot)]);
+    e2e.args(is_qemu.then_some("--node-image"));
     add_replicas(&mut e2e, &options.replicas, is_qemu.then_some(1));
     if let Some(version) = &options.kubernetes_version {
         e2e.args(["--kubernetes-version", version]);

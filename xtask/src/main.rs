@@ -78,8 +78,8 @@ pub enum Guests {
     Sandbox,
     /// Models in the simulator's memory. They need no privileges and start within seconds
     Memory,
-    /// Virtual machines that boot the node image, for a cluster from the default template. They require root, and take
-    /// a quarter of an hour without KVM
+    /// Virtual machines that boot the node image, for a cluster from the default template. They require root. Without
+    /// KVM, a worker takes ten minutes, and the control plane is a sandbox unless there are no workers
     Qemu,
 }
 

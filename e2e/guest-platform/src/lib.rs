@@ -88,7 +88,7 @@ pub struct GuestDisk {
 /// One NIC of a machine.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct GuestNic {
-    /// Index; 0 is `eth0`.
+    /// Index; 0 is the primary NIC.
     pub index: u32,
     /// MAC address, such as `28:6e:d4:00:00:01`.
     pub mac: String,

@@ -26,6 +26,9 @@ pub struct Options {
     /// Keep everything running until Ctrl-C
     #[arg(long)]
     pub keep: bool,
+    /// Use the default template, and QEMU guests with the node image as workers. With `--guests qemu`, all machines are
+    #[arg(long, required_if_eq("guests", "qemu"))]
+    pub node_image: bool,
     /// Type of the machines
     #[arg(long, value_enum, default_value = "sandbox")]
     pub guests: Guests,
@@ -53,7 +56,7 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     let setup = Setup { balancers: vec![shape.balancer()], inventory: Some(inventory), real_time, ..Setup::default() };
     let mut environment = Environment::start("demo", shape.network, inputs, &setup, progress).await?;
     let result = tokio::select! {
-        result = show(&mut environment, &shape, options.keep, progress) => result,
+        result = show(&mut environment, &shape, options, progress) => result,
         () = ::process::wait_for_termination() => Err(anyhow::anyhow!("interrupted")),
     };
     let stage = progress.stage("stopping");
@@ -63,8 +66,8 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     result
 }
 
-async fn show(environment: &mut Environment, shape: &Shape, keep: bool, progress: &Progress) -> Result<()> {
-    let (took, _mirror) = if shape.network.guests == Guests::Qemu {
+async fn show(environment: &mut Environment, shape: &Shape, options: &Options, progress: &Progress) -> Result<()> {
+    let (took, _mirror) = if options.node_image {
         let template = vm_template::import(environment, shape, "basalt-node", "bios", progress).await?;
         let mirror = Mirror::start(shape.network).await?;
         steps::apply_as_user(environment, &qemu::render(environment, shape, &mirror, &template).await?).await?;
@@ -85,7 +88,7 @@ async fn show(environment: &mut Environment, shape: &Shape, keep: bool, progress
         shape.workers,
         took.as_secs_f64()
     );
-    if keep {
+    if options.keep {
         let kubectl = environment.toolchain.join("kubectl").display().to_string();
         let (kubectl, user) = match shape.network.guests {
             Guests::Sandbox | Guests::Qemu => (format!("nsenter --net=/run/netns/basalt-demo {kubectl}"), ", as root"),

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 
 use super::{
@@ -28,6 +28,9 @@ pub enum GuestCommand {
         /// Check the kernel only, not installed packages
         #[arg(long)]
         kernel_only: bool,
+        /// Check instead whether QEMU guests can use KVM
+        #[arg(long, conflicts_with = "kernel_only")]
+        kvm: bool,
     },
     /// Remove processes, control groups and loop devices of a killed simulator
     Clean {
@@ -78,7 +81,11 @@ pub fn run(command: GuestCommand) -> Result<()> {
     match command {
         GuestCommand::Image { command: ImageCommand::Build(args) } => println!("{}", image::build(&args)?.display()),
         GuestCommand::Image { command: ImageCommand::Serve { cache } } => block_on(serve_images(&cache))?,
-        GuestCommand::Probe { kernel_only } => {
+        GuestCommand::Probe { kvm: true, .. } => {
+            ensure!(qemu::has_kvm(), "KVM needs a processor with VT-x or AMD-V, and access to /dev/kvm");
+            println!("QEMU guests use KVM on this host");
+        }
+        GuestCommand::Probe { kernel_only, .. } => {
             let problems = probe::problems(kernel_only);
             if !problems.is_empty() {
                 bail!("sandboxes cannot run on this host: {}", problems.join("; "));

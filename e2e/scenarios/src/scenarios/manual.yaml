@@ -47,5 +47,7 @@
     before: cp "$(command -v kubectl-basalt)" target/releases/kubectl-basalt-linux-amd64
   - block: cargo install
     skip: The repository has no public URL.
+- page: docs/node-image.md
+  skip: The build takes minutes. The scenarios with QEMU guests run it with `--soak`.
 - page: docs/runbooks.md
   skip: The commands are for clusters with a failure, and most of them run on their machines.

@@ -111,7 +111,7 @@ enum Run {
     SelfHosted,
     /// The machine that serves the virtual address of the API server fails.
     VirtualAddress,
-    /// Both machines are QEMU guests with the node image.
+    /// The worker is a QEMU guest with the node image.
     NodeImage,
     /// The worker is a QEMU guest with cloud-init.
     PlainImage,
@@ -197,7 +197,7 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::BadInput,
     },
     Scenario {
-        name: "QEMU: the node image runs a cluster, whose worker reboots and is replaced",
+        name: "QEMU: a worker with the node image joins, reboots and is replaced",
         clusters: &[(25, 1, 1, BootFormat::Ignition)],
         run: Run::NodeImage,
     },
@@ -324,8 +324,7 @@ impl Scenario {
                 guests == Guests::Memory
             }
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
-            Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
-            Run::NodeImage => guests != Guests::Memory,
+            Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
             _ => guests != Guests::Qemu,
         }
     }
@@ -339,7 +338,7 @@ impl Scenario {
 
     /// Whether a scenario takes too long for CI. Sandbox guests run only what depends on real nodes.
     fn needs_soak(&self, guests: Guests) -> bool {
-        let needs_nodes = matches!(self.run, Run::Lifecycle | Run::Conformance | Run::Scale | Run::DefaultTemplate);
+        let needs_nodes = matches!(self.run, Run::Lifecycle | Run::Conformance | Run::DefaultTemplate);
         self.run == Run::SingleCrashes || guests != Guests::Memory && !needs_nodes
     }
 

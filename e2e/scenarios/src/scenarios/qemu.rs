@@ -1,4 +1,5 @@
-//! Clusters with real VMs. Each boots its image with its own kernel, and nothing adapts the image to the test.
+//! Clusters whose worker is a real VM. It boots its image with its own kernel, and nothing adapts the image to the test.
+//! The control plane machine is a sandbox, because an emulated one takes all of two cores.
 
 use std::{fs, time::Duration};
 
@@ -15,7 +16,9 @@ use crate::{
     cluster::Shape,
     environment::Environment,
     flavor::{self, DATA_PATH, Flavor},
-    invariants, tree, vm_template, wait,
+    invariants,
+    network::Guests,
+    tree, vm_template, wait,
 };
 
 /// Timeout for a machine, and for the pods on it, with software emulation.
@@ -25,12 +28,13 @@ pub const TIMEOUT: Duration = Duration::from_secs(2400);
 const SMALL_VMS: [(&str, &str); 4] = [
     ("DCS_CONTROL_PLANE_CPUS", "2"),
     ("DCS_CONTROL_PLANE_MEMORY", "3072"),
-    ("DCS_WORKER_CPUS", "2"),
+    ("DCS_WORKER_CPUS", "1"),
     ("DCS_WORKER_MEMORY", "2048"),
 ];
 
-/// What holds on each machine with the node image, and the command that checks it.
+/// What holds on the machine with the node image, and the command that checks it.
 const NODE_IMAGE: &[(&str, &str)] = &[
+    ("it has booted with UEFI", "test -d /sys/firmware/efi"),
     ("writing to /usr fails", "mount -o remount,rw /usr; ! touch /usr/file"),
     ("/usr has dm-verity", "findmnt -no SOURCE /usr | grep /dev/mapper/usr && dmsetup status usr | grep 'verity V'"),
     ("it has no package manager", "! command -v apt-get && ! command -v dpkg"),
@@ -52,27 +56,19 @@ const ANY_IMAGE: &[(&str, &str)] = &[
 /// Prints what each machine creates for itself.
 const IDENTITY: &str = "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub /etc/iscsi/initiatorname.iscsi";
 
-/// A control plane machine with BIOS and a worker with UEFI boot the node image. The worker reboots, and is replaced.
+/// A worker boots the node image with UEFI and a config drive. It reboots, and is replaced.
 pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     for shape in shapes {
-        let bios = vm_template::import(environment, shape, "basalt-node", "bios", progress).await?;
-        let uefi = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
+        let template = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
         let mirror = Mirror::start(environment.network).await?;
-        let mut objects = render(environment, shape, &mirror, &bios).await?;
-        let worker = worker_template(&mut objects)?;
-        (worker["vmTemplateName"], worker["bootMediaLayout"]) = (json!(uefi), json!("ConfigDrive"));
+        let mut objects = render(environment, shape, &mirror, &template).await?;
+        worker_template(&mut objects)?["bootMediaLayout"] = json!("ConfigDrive");
         set_worker_disks(&mut objects, &[DATA_PATH])?;
         let [control_plane, worker] = create(environment, shape, &objects, progress).await?;
-        for node in [&control_plane, &worker] {
-            check(environment, shape, node, &[NODE_IMAGE, ANY_IMAGE].concat()).await?;
-        }
+        check(environment, shape, &worker, &[NODE_IMAGE, ANY_IMAGE].concat()).await?;
         let run =
             async |environment: &Environment, script: &str| steps::run_on(environment, shape, &worker, script).await;
-        let firmware = "if [ -d /sys/firmware/efi ]; then echo UEFI; fi";
-        ensure!(run(environment, firmware).await?.contains("UEFI"), "{worker} has not booted with UEFI");
         let identity = run(environment, IDENTITY).await?;
-        let other = steps::run_on(environment, shape, &control_plane, IDENTITY).await?;
-        ensure!(identity.lines().all(|line| !other.contains(line)), "two machines share a part of\n{identity}");
         let file = format!("mountpoint -q {DATA_PATH} && cd {DATA_PATH} &&");
         run(environment, &format!("{file} echo kept > file && sync")).await?;
         let kept = [("the persistent disk has its data", &*format!("{file} grep kept file"))];
@@ -86,7 +82,8 @@ pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progres
 
         replace_worker(environment, shape, progress).await?;
         check(environment, shape, &worker, &kept).await?;
-        ensure!(run(environment, IDENTITY).await? != identity, "{worker} is the same machine as before");
+        let other = run(environment, IDENTITY).await?;
+        ensure!(identity.lines().all(|line| !other.contains(line)), "two machines share a part of\n{identity}");
         invariants::hold(environment, shape).await?;
         steps::delete_within(environment, shape, TIMEOUT, progress).await?;
     }
@@ -98,9 +95,8 @@ pub async fn plain_image(environment: &mut Environment, shapes: &[Shape], progre
     for shape in shapes {
         let debian = vm_template::import(environment, shape, "debian", "bios", progress).await?;
         let mirror = Mirror::start(environment.network).await?;
-        let mut objects = render(environment, shape, &mirror, "basalt-node").await?;
+        let mut objects = render(environment, shape, &mirror, &debian).await?;
         let worker = worker_template(&mut objects)?;
-        worker["vmTemplateName"] = json!(debian);
         // Only disks of a pool have a bus of their own. Equal sizes leave the serial numbers to distinguish them.
         worker["vmConfig"]["dcsMachineDiskSpec"].as_array_mut().context("the worker has no disks")?.truncate(1);
         set_worker_disks(&mut objects, &["/var/lib/containerd", "/var/lib/kubelet"])?;
@@ -123,7 +119,8 @@ pub async fn published(environment: &mut Environment, shapes: &[Shape], progress
     for shape in shapes {
         let template = vm_template::import(environment, shape, "basalt-node", "bios", progress).await?;
         let mut objects = shape.objects()?;
-        worker_template(&mut objects)?["vmTemplateName"] = json!(template);
+        let worker = worker_template(&mut objects)?;
+        (worker["vmTemplateName"], worker["vmConfig"]["dcsMachineCpuSpec"]["quantity"]) = (json!(template), json!(1));
         steps::apply_as_user(environment, &objects).await?;
         let stage = progress.stage("join");
         let worker = format!("{}-worker-1", shape.name);
@@ -144,16 +141,29 @@ pub async fn published(environment: &mut Environment, shapes: &[Shape], progress
     Ok(())
 }
 
-/// Returns the objects of the default template, for VMs that reach a mirror and no other registry.
+/// Returns the objects of the default template, for VMs that reach a mirror and no other registry. The workers have this
+/// VM template, and so has the control plane at a site without sandboxes.
 pub async fn render(environment: &Environment, shape: &Shape, mirror: &Mirror, template: &str) -> Result<Vec<Value>> {
     let time_servers = format!("[{}]", environment.network.site_address());
     let variables = [
-        ("DCS_VM_TEMPLATE", template),
+        (if shape.network.guests == Guests::Qemu { "DCS_VM_TEMPLATE" } else { "DCS_WORKER_VM_TEMPLATE" }, template),
         ("DCS_REGISTRY_MIRROR", &mirror.url),
         ("DCS_REGISTRY_CA_B64", &mirror.authority),
         ("DCS_NTP_SERVERS", &time_servers),
     ];
-    flavor::render(environment, shape, Flavor::Default, &[variables, SMALL_VMS].concat()).await
+    let mut objects = flavor::render(environment, shape, Flavor::Default, &[variables, SMALL_VMS].concat()).await?;
+    // An emulated API server starts in three minutes, and kubeadm waits for one.
+    let timeouts = json!({"kubernetesAPICallSeconds": 900, "controlPlaneComponentHealthCheckSeconds": 900});
+    for config in flavor::kubeadm_configs(&mut objects).filter(|config| config.get("initConfiguration").is_some()) {
+        for command in ["initConfiguration", "joinConfiguration"] {
+            config[command]["timeouts"] = timeouts.clone();
+        }
+        if shape.network.guests == Guests::Sandbox {
+            // A sandbox has the clock of the host, and no program to set it.
+            config["ntp"] = Value::Null;
+        }
+    }
+    Ok(objects)
 }
 
 /// Returns the object of a kind that belongs to the workers.
@@ -180,7 +190,7 @@ fn set_worker_disks(objects: &mut [Value], paths: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Creates a cluster of two machines, and checks its pod network. Keeps their consoles with the logs, and returns the
+/// Creates a cluster of two machines, and checks its pod network. Saves their consoles, and returns the
 /// names of the nodes.
 async fn create(
     environment: &mut Environment,
@@ -192,7 +202,7 @@ async fn create(
     steps::available_within(environment, shape, TIMEOUT, progress).await?;
     steps::nodes_ready(environment, shape, progress).await?;
     let consoles = steps::consoles(environment, shape, 2000).await;
-    fs::write(environment.logs().join(format!("{}-consoles.log", shape.name)), consoles)?;
+    fs::write(environment.dir.join(format!("{}-consoles.txt", shape.name)), consoles)?;
     let nodes = ["cp", "worker"].map(|role| format!("{}-{role}-1", shape.name));
     pod_network::check(environment, shape, [&nodes[0], &nodes[1]], TIMEOUT, progress).await?;
     Ok(nodes)

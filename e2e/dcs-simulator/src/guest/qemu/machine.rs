@@ -9,6 +9,8 @@ use crate::guest::sandbox::network;
 
 /// UEFI firmware of the Debian package ovmf.
 const OVMF: &str = "/usr/share/ovmf/OVMF.fd";
+/// An AMD processor: on those of Intel, Linux changes page tables at each system call, which is slow to emulate. So is AVX.
+const EMULATED_CPU: &str = "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes,+pclmulqdq,+rdrand";
 /// File with the changes to the disk image, in the directory of the VM.
 const SYSTEM_DISK: &str = "system.qcow2";
 
@@ -38,8 +40,7 @@ pub fn arguments(spec: &GuestSpec, image: &BootDisk, has_kvm: bool) -> Vec<Strin
     let mut add = |flag: &str, value: &str| all.extend([flag.to_owned(), value.to_owned()]);
     let cores = std::thread::available_parallelism().map_or(1, |cores| u32::try_from(cores.get()).unwrap_or(u32::MAX));
     add("-accel", if has_kvm { "kvm" } else { "tcg" });
-    // Emulated vector instructions are slower than the code that programs use without them.
-    add("-cpu", if has_kvm { "host" } else { "Westmere" });
+    add("-cpu", if has_kvm { "host" } else { EMULATED_CPU });
     // Emulated CPUs wait for each other, so more of them than cores are slower. kubeadm needs two.
     add("-smp", &spec.cpus.min(cores.max(2)).to_string());
     add("-m", &spec.memory_mb.to_string());

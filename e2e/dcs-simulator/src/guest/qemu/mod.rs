@@ -32,6 +32,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+pub use self::machine::has_kvm;
 use self::socket::Socket;
 use super::sandbox::{check_id, command, console, network};
 
@@ -90,7 +91,7 @@ impl QemuGuests {
         // The guest ends with a killed simulator.
         let child = Command::new("setpriv")
             .args(["--pdeathsig=KILL", "qemu-system-x86_64"])
-            .args(machine::arguments(spec, image, machine::has_kvm()))
+            .args(machine::arguments(spec, image, has_kvm()))
             .current_dir(&dir)
             .stdin(Stdio::null())
             .stdout(input.try_clone()?)
