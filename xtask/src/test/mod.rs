@@ -1,7 +1,7 @@
 //! `cargo xtask test`: runs all tests in tiers, and prints the totals.
 //!
-//! Scenarios mostly wait, and the other tiers mostly compute. So the scenarios start as soon as the programs are built,
-//! and the other tiers run beside them, one after another.
+//! Scenarios with memory guests mostly wait, so the other tiers run beside them. Those with timeouts run one after
+//! another, because two cores are overloaded otherwise. Lint and simulation take the time that remains.
 
 mod tally;
 mod tiers;
@@ -54,7 +54,7 @@ enum Tier {
     Lint,
     /// Unit tests, property tests and snapshots. Servers run in the test's own process
     Unit,
-    /// Controllers in thousands of simulated environments
+    /// Controllers in simulated environments with injected faults
     Simulation,
     /// CRDs, webhooks and RBAC with a real etcd and API server
     Api,
@@ -63,9 +63,6 @@ enum Tier {
     /// All components with sandbox guests. Requires root
     Node,
 }
-
-/// Lanes run at the same time, and the tiers of a lane one after another.
-const LANES: [&[Tier]; 3] = [&[Tier::Unit, Tier::Api, Tier::Lint, Tier::Simulation], &[Tier::E2e], &[Tier::Node]];
 
 /// Runs the selected tiers. If a tier fails, the others still run.
 pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
@@ -76,8 +73,12 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
         wanted.map(|&tier| (tier, run_tier(tier, options, prepared.as_ref(), progress))).collect()
     };
     let lanes = thread::scope(|scope| {
-        let running = LANES.map(|lane| scope.spawn(|| run_lane(lane)));
-        running.map(|lane| lane.join().unwrap_or_else(|cause| panic::resume_unwind(cause)))
+        let e2e = scope.spawn(|| run_lane(&[Tier::E2e]));
+        let first = run_lane(&[Tier::Unit, Tier::Api]);
+        let node = scope.spawn(|| run_lane(&[Tier::Node]));
+        let last = run_lane(&[Tier::Lint, Tier::Simulation]);
+        let [e2e, node] = [e2e, node].map(|lane| lane.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
+        [first, last, e2e, node]
     });
     let mut total = Tally::default();
     for (tier, (tally, time)) in lanes.into_iter().flatten() {

@@ -20,12 +20,12 @@ use crate::{
 };
 
 /// Environments in which scenarios with memory guests run at the same time.
-const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2", "memory-3"];
-/// The same for real nodes, which need more CPU time.
-const NODE_ENVIRONMENTS: &[&str] = &["test-1"];
+const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2"];
+/// The same for real nodes, which need more CPU time. Only `--soak` has enough scenarios for both.
+const NODE_ENVIRONMENTS: &[&str] = &["test-1", "test-2"];
 
 /// Factor for the number of simulated worlds with `--soak`. They take about half an hour.
-const SOAK: u32 = 100;
+const SOAK: u32 = 200;
 
 /// Runs a tier.
 pub fn run(tier: Tier, options: &Options, prepared: Option<&Prepared>, progress: &Progress) -> Result<Tally> {
@@ -154,7 +154,7 @@ fn node(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<T
         command::run(Command::new(env::current_exe()?).arg("release"), &stage)?;
         stage.done("");
     }
-    scenarios(prepared, Guests::Sandbox, NODE_ENVIRONMENTS, options)
+    scenarios(prepared, Guests::Sandbox, &NODE_ENVIRONMENTS[..=usize::from(options.soak)], options)
 }
 
 /// Runs scenarios in several environments. Each environment takes the next scenario when it has finished one.

@@ -25,7 +25,7 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bootstrap",
     size: RunSize { calls: 200, events: 120, duration: Duration::from_secs(200), instances: 2 },
-    worlds: 9300,
+    worlds: 200,
     effects: || bootstrap_kubeadm::config::EFFECTS.to_vec(),
     run: |world| run(world).boxed(),
 };

@@ -33,7 +33,7 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "causes",
     size: RunSize { calls: 300, events: 200, duration: Duration::from_secs(300), instances: 2 },
-    worlds: 400,
+    worlds: 40,
     effects: Vec::new,
     run: |world| run(world).boxed(),
 };

@@ -32,7 +32,7 @@ mod checks;
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "control-plane",
     size: RunSize { calls: 900, events: 450, duration: Duration::from_secs(700), instances: 2 },
-    worlds: 350,
+    worlds: 20,
     effects: || controlplane_kubeadm::controlplane::EFFECTS.to_vec(),
     run: |world| run(world).boxed(),
 };

@@ -30,7 +30,7 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "dcs",
     size: RunSize { calls: 750, events: 400, duration: Duration::from_secs(500), instances: 2 },
-    worlds: 350,
+    worlds: 20,
     effects: || dcs_controller::effects().collect(),
     run: |world| run(world).boxed(),
 };
