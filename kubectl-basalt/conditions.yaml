@@ -376,7 +376,7 @@ DCSMachine:
     VMMidTransition:
       waits: site
       cause: The VM does not leave a state in which it cannot be stopped.
-      cure: Check the tasks of the VM in DCS.
+      cure: Check the tasks of the VM in DCS. If it is in the recycle bin, delete it there.
   Deleting:
     Deleting: {waits: others, cause: 'The VM, its boot medium and its pool entry are being released.'}
   Ready:

@@ -55,7 +55,8 @@ spec:
     gateway: 10.0.1.1
     dns: 10.0.0.2;10.0.0.3
 ---
-# For workers of the flavor `persistent-disks`: set DCS_WORKER_POOL to its name.
+# For workers of the flavor `persistent-disks`: set DCS_WORKER_POOL to its name. A size that no other disk of the
+# machine has identifies a disk even if the site shows no serial numbers.
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSIpHostnamePool
 metadata:
@@ -68,7 +69,7 @@ spec:
     dns: 10.0.0.2;10.0.0.3
     persistentDisk:
     - slot: 0
-      quantityGB: 100
+      quantityGB: 200
       datastoreClusterName: nodes
       path: /var/data
       format: xfs
@@ -78,7 +79,7 @@ spec:
     dns: 10.0.0.2;10.0.0.3
     persistentDisk:
     - slot: 0
-      quantityGB: 100
+      quantityGB: 200
       datastoreClusterName: nodes
       path: /var/data
       format: xfs

@@ -77,8 +77,8 @@ spec:
                             type: string
                           dvSwitchName:
                             description: |-
-                              dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Both are
-                              needed to select a port group by name.
+                              dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Defaults
+                              to the switch of the primary NIC. Without one, the name of the port group must be unique at the site.
                             type: string
                           gateway:
                             description: |-
@@ -107,7 +107,7 @@ spec:
                             type: string
                           portGroupName:
                             description: |-
-                              portGroupName is the name of the port group to which the NIC is connected; it requires `dvSwitchName`. Defaults
+                              portGroupName is the name of the port group to which the NIC is connected. Defaults
                               to the port group of the primary NIC.
                             type: string
                           portGroupUrn:
@@ -124,8 +124,8 @@ spec:
                       type: string
                     dvSwitchName:
                       description: |-
-                        dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Both are
-                        needed to select a port group by name.
+                        dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Defaults
+                        to the switch of the machine. Without one, the name of the port group must be unique at the site.
                       type: string
                     gateway:
                       description: >-

@@ -294,8 +294,8 @@ spec:
                             type: string
                           dvSwitchName:
                             description: |-
-                              dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Both are
-                              needed to select a port group by name.
+                              dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Without
+                              it, the name of the port group must be unique at the site.
                             type: string
                           portGroupName:
                             description: |-

@@ -180,8 +180,8 @@ pub struct VmConfig {
     /// addresses of an IPAM provider; entries of a `DCSIpHostnamePool` have their own `dns`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<String>,
-    /// dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Both are
-    /// needed to select a port group by name.
+    /// dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Without
+    /// it, the name of the port group must be unique at the site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dv_switch_name: Option<String>,
     /// portGroupName is the name of the port group to which the VM's primary NIC is connected; it requires

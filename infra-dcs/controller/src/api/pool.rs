@@ -58,8 +58,8 @@ pub struct PoolEntry {
     /// dns lists the IP addresses of the DNS servers, separated by `;`, such as `10.0.0.2;10.0.0.3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<String>,
-    /// dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Both are
-    /// needed to select a port group by name.
+    /// dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Defaults
+    /// to the switch of the machine. Without one, the name of the port group must be unique at the site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dv_switch_name: Option<String>,
     /// gateway is the IPv4 address of the default gateway. It must be in the subnet of `ip`.
@@ -142,8 +142,8 @@ pub struct Nic {
     /// dns lists the IP addresses of the DNS servers, separated by `;`, such as `10.0.0.2;10.0.0.3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<String>,
-    /// dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Both are
-    /// needed to select a port group by name.
+    /// dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Defaults
+    /// to the switch of the primary NIC. Without one, the name of the port group must be unique at the site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dv_switch_name: Option<String>,
     /// gateway is the IPv4 address of a gateway in the subnet of `ip`. Default routes are preferred in the order of
@@ -166,7 +166,7 @@ pub struct Nic {
     /// not accepted. Required if `ip` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mask: Option<String>,
-    /// portGroupName is the name of the port group to which the NIC is connected; it requires `dvSwitchName`. Defaults
+    /// portGroupName is the name of the port group to which the NIC is connected. Defaults
     /// to the port group of the primary NIC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port_group_name: Option<String>,

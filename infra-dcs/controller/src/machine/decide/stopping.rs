@@ -48,10 +48,10 @@ pub(super) fn is_paused(vm: &v1::Machine) -> bool {
     matches!(vm.state_text.as_str(), "pause" | "paused")
 }
 
-/// Wakes a hibernated VM: the site neither stops nor deletes it in this state.
+/// Resumes a hibernated VM: the site neither stops nor deletes it in this state.
 pub(super) fn wake_vm(facts: &Facts<'_>, failure: Option<&str>) -> Decision {
     let previous_failure = failure.map(previous_failure).unwrap_or_default();
-    let message = format!("the VM is hibernated, and is being woken up so that it can be stopped{previous_failure}");
+    let message = format!("the VM is hibernated, and is being resumed so that it can be stopped{previous_failure}");
     let waking = false_condition(types::STOP_PENDING, "VMMidTransition", message);
     let last_start = facts.record.task.as_ref().filter(|task| task.work == Work::PowerOn);
     let is_recent = last_start.is_some_and(|task| facts.now.duration_since(task.since) < RETRY_DELAY);
