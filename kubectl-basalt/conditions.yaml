@@ -31,6 +31,8 @@
     ReadyUnknown: {waits: others, cause: The conditions in the message are unknown.}
     Deleting: {waits: others, cause: The object is being deleted.}
     Provisioning: {waits: time, cause: The object is being provisioned.}
+  Stalled:
+    ActionRequired: {waits: others, cause: The problem in the message needs a user. Flux and other tools stop waiting.}
   Available:
     Available: The object can be used.
     NotAvailable: {waits: others, cause: The conditions in the message are not true.}
@@ -163,7 +165,16 @@ DCSCluster:
       cause: The compute clusters of the site cannot be read.
       cure: Check whether the site responds.
   Ready:
+    WaitingForCluster:
+      waits: user
+      minutes: 2
+      cause: No Cluster owns the DCSCluster.
+      cure: Create a Cluster whose infrastructureRef names it.
     Provisioning: {waits: time, cause: The provider is connecting to the site.}
+    InUse:
+      waits: user
+      cause: The DCSCluster was deleted, but its Cluster was not. It keeps serving its machines.
+      cure: Delete the Cluster. To undo the deletion, remove the finalizer of the DCSCluster and apply its manifest again.
     Deleting: {waits: others, cause: 'The DCSCluster is deleted after its machines, volumes and rules.'}
 
 DCSMachine:
@@ -172,14 +183,14 @@ DCSMachine:
     PoolNotFound:
       waits: user
       cause: The DCSIpHostnamePool of the machine does not exist.
-      cure: Create the pool, or correct ipHostPoolRef of the template.
+      cure: Create the pool, or correct ipHostPoolRef of the template and delete the Machine.
     PoolDeleting:
       waits: user
-      cause: The DCSIpHostnamePool of the machine is being deleted.
-      cure: Use another pool in the template.
+      cause: The DCSIpHostnamePool of the machine is being deleted, and has no other machines or volumes.
+      cure: Apply the pool again when it is gone, or use another pool in the template and delete the Machine.
     IPPoolExhausted:
       waits: user
-      cause: All entries of the pool are in use.
+      cause: All entries of the pool are in use, or have volumes of other clusters.
       cure: Add entries to the DCSIpHostnamePool, or delete machines.
     WaitingForReleaseDelay: {waits: time, cause: The next entry of the pool can be claimed after its release delay.}
     IPAMNotInstalled:
@@ -203,10 +214,14 @@ DCSMachine:
       waits: user
       cause: The IPAddressClaim of the machine was deleted, so that another machine can get its address.
       cure: Delete the Machine to replace it.
+    IPAddressChanged:
+      waits: user
+      cause: The IPAddressClaim of the machine has another address than its VM, for example after a restore.
+      cure: Delete the Machine to replace it.
     IPAddressNotSupported:
       waits: user
       cause: The IPAM provider assigned an address that nodes do not support.
-      cure: Use a pool with IPv4 addresses in the machine template.
+      cure: Use a pool with IPv4 addresses in the machine template, and delete the Machine.
     WaitingForIPAddressRelease:
       waits: user
       minutes: 2
@@ -228,6 +243,10 @@ DCSMachine:
     Deleting: {waits: time, cause: Persistent disks are being deleted.}
     WaitingForPool: {waits: time, cause: The pool has not reconciled the disks of the machine yet.}
     ClaimPending: {waits: time, cause: A disk of the VM is becoming a persistent disk.}
+    EntryRemoved:
+      waits: user
+      cause: The entry of the machine was removed from the pool before its VM started.
+      cure: Add the entry again, or delete the Machine.
     AttachedElsewhere: {waits: others, cause: A persistent disk is still attached to another VM.}
     DiskError: {waits: others, cause: A persistent disk has an error. The DCSIpHostnamePool reports it.}
     RecordUnreadable: &record
@@ -248,10 +267,14 @@ DCSMachine:
       waits: user
       cause: The Secret with the encryption key of the cluster does not exist.
       cure: Restore it from a backup, or from the file on a control plane machine that the message names.
+    EncryptionKeyChanged:
+      waits: user
+      cause: The encryption configuration for new machines lacks the key that the control plane uses.
+      cure: Add that key again, from the file on a control plane machine that the message names.
     BootstrapRenderError:
       waits: user
       cause: The boot data cannot be completed.
-      cure: Correct the KubeadmConfig or its template as the message describes.
+      cure: Correct the KubeadmConfigTemplate or the control plane as the message describes, and delete the Machine.
     ClusterNotFound: &cluster-not-found
       waits: user
       cause: The Cluster of the machine does not exist.
@@ -302,8 +325,8 @@ DCSMachine:
       cure: Delete all but one in DCS.
     IPConflict:
       waits: user
-      cause: Another VM already uses the IP address.
-      cure: Stop that VM, or remove the address from the pool.
+      cause: Another VM, machine or load balancer already has the IP address.
+      cure: Remove or change the address in the pool, or delete what the message names.
     Restarting: {waits: time, minutes: 10, cause: 'The VM is being restarted, because its Machine is unhealthy.'}
     VMStopped:
       waits: user
@@ -320,11 +343,11 @@ DCSMachine:
     AmbiguousName:
       waits: user
       cause: Several objects of the site have the name in the template.
-      cure: Rename one of them in DCS, or use another name in the DCSMachineTemplate.
+      cure: Rename one of them in DCS, or use another name in the DCSMachineTemplate and delete the Machine.
     VMTemplateNotFound:
       waits: user
       cause: The site does not have the VM template.
-      cure: Correct vmTemplateName of the DCSMachineTemplate, or create the VM template in DCS.
+      cure: Correct vmTemplateName of the DCSMachineTemplate and delete the Machine, or create the VM template in DCS.
     VMTemplateWithoutCDROM:
       waits: user
       cause: The VM template has no CD-ROM drive, from which a VM reads its boot data.
@@ -332,27 +355,27 @@ DCSMachine:
     ComputeClusterNotFound:
       waits: user
       cause: The site does not have the compute cluster.
-      cure: Correct its name in the DCSMachineTemplate, or the failure domain of the Machine.
+      cure: Correct its name in the DCSMachineTemplate, or the failure domain of its owner, and delete the Machine.
     FolderNotFound:
       waits: user
       cause: The site does not have the folder.
-      cure: Correct its name in the DCSMachineTemplate, or create the folder in DCS.
+      cure: Correct its name in the DCSMachineTemplate and delete the Machine, or create the folder in DCS.
     SwitchNotFound:
       waits: user
       cause: The site does not have the distributed switch.
-      cure: Correct its name in the pool or in the DCSMachineTemplate.
+      cure: Correct its name in the pool. If the DCSMachineTemplate has the name, correct it and delete the Machine.
     PortGroupNotFound:
       waits: user
       cause: The site does not have the port group.
-      cure: Correct its name in the pool or in the DCSMachineTemplate.
+      cure: Correct its name in the pool. If the DCSMachineTemplate has the name, correct it and delete the Machine.
     DatastoreNotFound:
       waits: user
       cause: The site does not have the datastore.
-      cure: Correct its name in the DCSMachineTemplate.
+      cure: Correct its name in the DCSMachineTemplate, and delete the Machine.
     SystemDiskTooSmall:
       waits: user
       cause: The system disk is smaller than that of the VM template.
-      cure: Increase quantityGB of the system disk in the DCSMachineTemplate, or set it to 0.
+      cure: Increase quantity of the system disk in the DCSMachineTemplate, or set it to 0, and delete the Machine.
     RecordUnreadable: *record
   GuestBooted:
     Joined: The node has joined the cluster.
@@ -369,8 +392,31 @@ DCSMachine:
     WaitingForNode: {waits: others, cause: The boot medium remains attached until the node has joined.}
     Detaching: {waits: time, cause: The boot medium is being detached.}
     DetachingMedia: {waits: time, cause: The boot medium is being detached.}
+  BootMediumDeleted:
+    BootMediumRemains:
+      waits: user
+      cause: The boot medium could not be found to delete it. It has secrets, and may still exist.
+      cure: Delete the file that the message names in DCS. The condition remains until the Machine is replaced.
+  NetworkUpToDate:
+    AddressDiffers:
+      waits: user
+      cause: The guest reports another IP address than that of its machine.
+      cure: Undo the change in the guest, or delete the Machine to replace it.
+    EntryChanged:
+      waits: user
+      cause: The pool entry was changed after the VM was created.
+      cure: Undo the change, or delete the Machine to replace it.
+    EntryRemoved:
+      waits: user
+      cause: The address of the VM was removed from the pool.
+      cure: Add the entry again, or delete the Machine.
   VMStopPending:
     Stopped: The VM is stopped.
+    InUse:
+      waits: user
+      cause: The DCSMachine was deleted, but its Machine was not. The VM keeps running.
+      cure: Delete the Machine to replace it.
+    WaitingForDrain: {waits: others, cause: The VM runs until the drain and the hooks of its Machine end.}
     WaitingForStop: {waits: time, cause: The guest is shutting down.}
     ForcedStop: {waits: time, cause: 'The guest did not shut down, so the VM is being powered off.'}
     VMMidTransition:
@@ -398,7 +444,7 @@ DCSMachine:
     DiskNotSupported:
       waits: user
       cause: The datastore does not support the provisioning of a disk.
-      cure: Change provisioning of the disk, or select another datastore.
+      cure: Change provisioning or the datastore of the disk in the DCSMachineTemplate, and delete the Machine.
     WaitingForFinalizers:
       waits: user
       cause: Another controller must remove its finalizer before the machine is deleted.
@@ -410,7 +456,7 @@ DCSMachine:
     DatastoreNotUploadable:
       waits: user
       cause: The datastore does not accept files.
-      cure: Set cdRomDatastoreName of the DCSMachineTemplate to another datastore.
+      cure: Set cdRomDatastoreName of the DCSMachineTemplate to another datastore, and delete the Machine.
     NotFound: &not-found
       waits: user
       cause: The site does not have an object that is needed.
@@ -423,7 +469,7 @@ DCSMachine:
     InsufficientCapacity: &capacity
       waits: site
       cause: The site does not have enough free space, memory or CPU.
-      cure: Free capacity at the site, or use another datastore or compute cluster.
+      cure: Free capacity at the site, or use another datastore or compute cluster and delete the Machine.
     PlacementFailed: &placement
       waits: site
       cause: No host of the compute cluster can run the VM with its disks and networks.
@@ -470,6 +516,12 @@ DCSIpHostnamePool:
     RecordUnreadable: *record
   Ready:
     Deleting: {waits: others, cause: The pool is deleted after its machines and volumes.}
+    InUse:
+      waits: user
+      cause: The pool was deleted while a cluster uses it. It keeps serving its machines and volumes.
+      cure: >-
+        Move the machines to another pool or delete their Cluster, then follow the message. Do not remove the
+        finalizer, because the pool has the records of addresses and volumes.
   # First word of lastError of a disk, which DiskErrors quotes.
   lastError:
     AttachedElsewhere:
@@ -479,23 +531,19 @@ DCSIpHostnamePool:
     VolumeLost:
       waits: user
       cause: A volume was deleted at the site, with its data.
-      cure: Restore it, or allow an empty one with the annotation recreate-volumes of the pool.
+      cure: Restore it, or set the annotation recreate-volumes of the pool to its URN to get an empty one.
     VolumeOfAnother:
       waits: user
-      cause: A volume with the name of the disk belongs to another owner.
-      cure: Rename or delete the volume in DCS, or use another name for the pool.
+      cause: A volume with the name of the disk belongs to another pool or cluster.
+      cure: Rename or delete the volume in DCS, or use a pool with another name.
     DuplicateVolume:
       waits: user
       cause: Two volumes have the name of the disk.
       cure: Delete or rename the one that does not belong to the pool.
-    SizeMismatch:
-      waits: user
-      cause: The volume does not have the size in the pool.
-      cure: Set quantityGB to the size of the volume, or expand the volume in DCS.
     SequenceOutOfRange:
       waits: user
       cause: The sequence number of the disk is not possible on its bus.
-      cure: Correct the slot of the disk in the pool.
+      cure: Use a machine template with fewer data disks, or replace the entry with one that has a lower slot.
     SequenceTaken:
       waits: user
       cause: The VM already has a disk with this sequence number.
@@ -503,7 +551,7 @@ DCSIpHostnamePool:
     ClaimFailed:
       waits: user
       cause: The VM was deleted with a disk that should have become a persistent disk.
-      cure: Restore the volume, or remove the claim from the pool.
+      cure: Delete the Machine. Its replacement gets an empty volume.
     ClaimMismatch:
       waits: user
       cause: A disk of the VM does not match the persistent disk that it should become.
@@ -594,15 +642,21 @@ KubeadmControlPlane:
       cure: Check the control plane VMs, the load balancer, and the route to the endpoint.
   ControlPlaneComponentsHealthy: *control-plane-health
   Deleting:
+    InUse:
+      waits: user
+      cause: The control plane was deleted, but its Cluster was not. Its Machines keep running, and are not repaired.
+      cure: Delete the Cluster. To undo the deletion, repeat it with --cascade=orphan and apply the manifest again.
     WaitingForWorkersDeletion: {waits: others, cause: The control plane is deleted after the workers.}
     WaitingForMachineDeletion: {waits: others, cause: The control plane Machines are being deleted.}
+  Reconciling:
+    Progressing: {waits: others, cause: 'The control plane does not have its desired state yet, so Flux and other tools wait.'}
   ScalingUp: *scaling-up
   RollingOut:
     NotRollingOut: All Machines have the desired spec.
     RollingOut:
       <<: *rollout
       messages:
-        etcd cannot be upgraded:
+        clusterConfiguration.etcd.local:
           waits: user
           cause: etcd must be upgraded before Kubernetes.
           cure: Upgrade as the message describes.
@@ -644,7 +698,15 @@ Machine:
   UpToDate:
     UpToDate: The Machine has the desired spec.
     NotUpToDate: {waits: others, cause: The Machine is replaced in the current rollout.}
-    Updating: {waits: time, cause: The Node does not report the desired version yet.}
+    Updating:
+      waits: time
+      cause: The Node does not report the desired version yet.
+      messages:
+        Node has kubelet:
+          waits: user
+          minutes: 5
+          cause: The VM template has another Kubernetes version than the Machine.
+          cure: Refer to a new DCSMachineTemplate whose VM template has the version.
     UpToDateUnknown: {waits: others, cause: It is unknown whether the Machine has the desired spec.}
     InternalError: *log
   OwnerRemediated:

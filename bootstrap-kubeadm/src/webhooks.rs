@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     fn request(object: Value) -> Request {
-        Request { operation: Operation::Create, object, old: Value::Null, dry_run: true, subresource: String::new() }
+        Request { operation: Operation::Create, object, dry_run: true, ..Request::default() }
     }
 
     #[test]

@@ -87,8 +87,8 @@ pub async fn run(args: Args) -> Result<(), ManagerError> {
 /// Registers the controllers and the webhooks of this provider with a manager. `pods` connects to pods of workload
 /// clusters.
 pub fn register(manager: &mut Manager, settings: Settings, pods: Arc<dyn PodConnector>) {
-    let control_planes = controlplane::register(manager, settings, pods);
-    let webhooks = webhooks::routes(manager, control_planes);
+    let (control_planes, clusters) = controlplane::register(manager, settings, pods);
+    let webhooks = webhooks::routes(manager, control_planes, clusters);
     manager.webhooks(webhooks);
 }
 

@@ -2,12 +2,19 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use kube::Client;
+use cluster_api::{
+    labels::{CLUSTER_NAME, DELETE_FOR_MOVE},
+    v1beta2::Cluster,
+};
+use kube::{Client, ResourceExt};
 use kubeadm::api::validation::Violation;
 use manager::{
     Informer, Manager, ObjectKey, Webhooks,
     clock::Clock,
-    webhook::{FieldError, Operation, Request},
+    webhook::{
+        FieldError, Operation, Request, deletion,
+        replacement::{self, Managed},
+    },
 };
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -19,6 +26,7 @@ use crate::{
         v1beta2::{KubeadmControlPlane, KubeadmControlPlaneSpec, KubeadmControlPlaneTemplateSpec},
         validation::{self, FeatureGates},
     },
+    controlplane::names::{NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
     external_objects::ExternalObjects,
 };
 
@@ -29,18 +37,30 @@ const LOOKUP_RETRY: Duration = Duration::from_secs(10);
 
 /// Returns the webhooks of this provider. `control_planes` is the cache of control planes: a request to scale one
 /// contains only its number of replicas.
-pub fn routes(manager: &Manager, control_planes: Informer<KubeadmControlPlane>) -> Webhooks {
+pub fn routes(
+    manager: &Manager,
+    control_planes: Informer<KubeadmControlPlane>,
+    clusters: Informer<Cluster>,
+) -> Webhooks {
     let gates = FeatureGates {
         ignition: manager.feature_gates().is_enabled("KubeadmBootstrapFormatIgnition", true),
         taints: manager.feature_gates().is_enabled("MachineTaintPropagation", false),
     };
     let versions = Arc::new(ServedVersions::new(manager.client(), manager.clock()));
     Webhooks::default()
-        .mutate("/mutate-controlplane-cluster-x-k8s-io-v1beta2-kubeadmcontrolplane", |object, _| {
+        .mutate("/mutate-controlplane-cluster-x-k8s-io-v1beta2-kubeadmcontrolplane", |object, request| {
+            replacement::keep(
+                object,
+                request,
+                Managed { records: &[NEXT_MACHINE, REMEDIATION_IN_PROGRESS], fields: &[] },
+            );
             defaulting::default(object);
             Ok(())
         })
         .validate("/validate-controlplane-cluster-x-k8s-io-v1beta2-kubeadmcontrolplane", move |request| {
+            if request.operation == Operation::Delete {
+                return admit_deletion(request, &clusters);
+            }
             validate(request, gates)
         })
         .validate("/validate-scale-controlplane-cluster-x-k8s-io-v1beta2-kubeadmcontrolplane", move |request| {
@@ -87,6 +107,22 @@ impl ServedVersions {
         tracing::debug!(error, group, kind, "The served version of a kind is unknown.");
         self.failed.lock().insert(key, self.clock.monotonic());
         None
+    }
+}
+
+/// Admits the deletion of a control plane. The controller keeps its Machines while its Cluster remains, but in a foreground
+/// deletion the garbage collector would delete them and the cluster's certificate authorities.
+fn admit_deletion(request: &Request, clusters: &Informer<Cluster>) -> Result<Vec<String>, Vec<FieldError>> {
+    let metadata = &request.old["metadata"];
+    let [namespace, name] =
+        [&metadata["namespace"], &metadata["labels"][CLUSTER_NAME]].map(|it| it.as_str().unwrap_or_default());
+    let cluster = clusters.get(&ObjectKey::new(namespace, name)).filter(|cluster| !cluster.is_deleting());
+    let cluster = cluster.filter(|_| !request.has_annotation(DELETE_FOR_MOVE)).map(|cluster| cluster.name_any());
+    match cluster {
+        Some(cluster) if request.is_foreground => Err(deletion::refusal(format!(
+            "cannot be deleted in the foreground while Cluster {cluster} uses it; delete the Cluster, which deletes it too"
+        ))),
+        cluster => deletion::admit(request, cluster.as_deref()),
     }
 }
 
@@ -183,7 +219,7 @@ mod tests {
     }
 
     fn request(operation: Operation, object: Value, old: Value) -> Request {
-        Request { operation, object, old, dry_run: false, subresource: String::new() }
+        Request { operation, object, old, ..Request::default() }
     }
 
     fn control_plane(replicas: i64) -> Value {

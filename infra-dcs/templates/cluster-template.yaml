@@ -109,6 +109,8 @@ spec:
           value: PROVIDER_ID
         - name: node-ip
           value: NODE_IP
+        - name: node-labels
+          value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
     joinConfiguration:
       patches:
         directory: /etc/kubernetes/patches
@@ -118,6 +120,8 @@ spec:
           value: PROVIDER_ID
         - name: node-ip
           value: NODE_IP
+        - name: node-labels
+          value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
     clusterConfiguration:
       imageRepository: ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
       encryptionAlgorithm: ECDSA-P256
@@ -303,6 +307,8 @@ spec:
             value: PROVIDER_ID
           - name: node-ip
             value: NODE_IP
+          - name: node-labels
+            value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
 ---
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: MachineHealthCheck

@@ -346,6 +346,8 @@ spec:
               value: PROVIDER_ID
             - name: node-ip
               value: NODE_IP
+            - name: node-labels
+              value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
         joinConfiguration:
           patches:
             directory: /etc/kubernetes/patches
@@ -355,6 +357,8 @@ spec:
               value: PROVIDER_ID
             - name: node-ip
               value: NODE_IP
+            - name: node-labels
+              value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
         clusterConfiguration:
           imageRepository: ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
           encryptionAlgorithm: ECDSA-P256
@@ -471,6 +475,8 @@ spec:
             value: PROVIDER_ID
           - name: node-ip
             value: NODE_IP
+          - name: node-labels
+            value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate

@@ -33,6 +33,7 @@ const ORDER: &[(&str, &[&str])] = &[
             "PersistentDisksReady",
             "VMStopPending",
             "GuestBooted",
+            "NetworkUpToDate",
         ],
     ),
     (
@@ -205,6 +206,8 @@ impl Explainer<'_> {
             found.retain(|finding| !finding.is_about_placement());
         }
         let is_deleting = deleted(view.object).is_some();
+        let needed = view.infrastructure.iter().chain(&view.pools).filter(|_| !is_deleting);
+        found.extend(needed.filter_map(|object| self.early_deletion(object)));
         let mut explained = BTreeSet::new();
         for pool in &view.pools {
             let errors = self.disk_errors(pool);
@@ -233,7 +236,8 @@ impl Explainer<'_> {
                 }
             }
             // Owners summarize what their Machines report.
-            if of_group.is_empty() && !is_explained {
+            let is_deleted_early = !is_deleting && group.owner.is_some_and(|owner| deleted(owner).is_some());
+            if is_deleted_early || (of_group.is_empty() && !is_explained) {
                 of_group.extend(self.owners(group));
             }
             found.extend(of_group);
@@ -252,6 +256,17 @@ impl Explainer<'_> {
             found.extend(remaining.map(|(object, condition)| self.finding(object, &condition, last_change(object))));
         }
         found
+    }
+
+    /// Reports an object that was deleted although its Cluster was not.
+    fn early_deletion(&self, object: &DynamicObject) -> Option<Finding> {
+        let since = Some(deleted(object)?);
+        let message = condition(object, "Ready").map_or("", |ready| ready.message);
+        Some(self.finding(
+            object,
+            &Condition { type_: "Ready", status: "False", reason: "InUse", message, since },
+            since,
+        ))
     }
 
     /// Returns the first prerequisite of a Machine that is not as desired.

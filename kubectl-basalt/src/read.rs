@@ -136,6 +136,12 @@ pub async fn complete_list(client: &Client, plural: &str) -> Result<String> {
     client.request_text(request).await.with_context(|| format!("cannot list {plural} in all namespaces"))
 }
 
+/// Returns all `IPAddressClaim`s as JSON.
+pub async fn address_claims(client: &Client) -> Result<String> {
+    let request = Request::new("/apis/ipam.cluster.x-k8s.io/v1beta2/ipaddressclaims").list(&ListParams::default())?;
+    Ok(client.request_text(request).await?)
+}
+
 /// Returns the namespace whose UID identifies the management cluster.
 pub async fn management_cluster(client: &Client) -> Result<Namespace> {
     let api: Api<Namespace> = Api::all(client.clone());

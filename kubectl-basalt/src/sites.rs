@@ -25,6 +25,10 @@ pub const COMPARED: [&str; 3] = ["dcsmachines", "dcsiphostnamepools", "dcscluste
 /// Lists the objects without owner at the sites of a namespace, or of all.
 pub async fn orphans(client: &Client, namespace: Option<&str>) -> Result<orphans::Report> {
     let mut input = Vec::new();
+    // The claims of retained VMs. Without an IPAM provider or the right to list them, there are none.
+    if let Ok(claims) = read::address_claims(client).await {
+        input.extend_from_slice(claims.as_bytes());
+    }
     let mut clusters = String::new();
     for plural in COMPARED {
         clusters = read::complete_list(client, plural).await?;

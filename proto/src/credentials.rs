@@ -77,14 +77,17 @@ impl Credentials {
         let text = |key: &'static str| -> Result<Option<Zeroizing<String>>, CredentialsError> {
             let Some(bytes) = value(key) else { return Ok(None) };
             let text = String::from_utf8(bytes).map_err(|_| invalid(key, "is not UTF-8".to_owned()))?;
-            // Values that were created from files end in a newline.
+            // Values that were created from files end in a newline. On Windows, they begin with a byte order mark.
+            let text = text.replace('\u{feff}', "");
             Ok(Some(Zeroizing::new(text.trim_end_matches(['\n', '\r']).to_owned())).filter(|text| !text.is_empty()))
         };
         let required = |key: &'static str| text(key)?.ok_or(CredentialsError::Missing { secret: name.to_owned(), key });
         let endpoint = required("endpoint")?;
+        let scheme = if endpoint.contains("://") { "" } else { "https://" };
+        let endpoint = format!("{scheme}{}", endpoint.trim());
         let url = Url::parse(&endpoint).map_err(|error| invalid("endpoint", format!("is not a valid URL: {error}")))?;
         if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() {
-            return Err(invalid("endpoint", "must be an http:// or https:// URL with a host".to_owned()));
+            return Err(invalid("endpoint", "must be a URL such as https://10.0.0.1:7443".to_owned()));
         }
         let user_type = match text("userType")?.map(|text| text.to_lowercase()).as_deref() {
             None | Some("interconnect") => UserType::Interconnect,
@@ -110,7 +113,7 @@ impl Credentials {
             }
         };
         Ok(Self {
-            endpoint: endpoint.to_string(),
+            endpoint,
             user: required("authUser")?.to_string(),
             key: required("authKey")?,
             user_type,
@@ -123,6 +126,12 @@ impl Credentials {
             version,
         })
     }
+}
+
+/// Returns whether two IDs or URNs refer to the same site.
+pub fn is_same_site(one: &str, other: &str) -> bool {
+    let id = |site: &str| site.trim().rsplit(':').next().unwrap_or_default().to_ascii_uppercase();
+    id(one) == id(other)
 }
 
 /// Whether a text is the address of a directory on a CIFS or NFS share.
@@ -182,5 +191,17 @@ mod tests {
         for share in ["//10.0.0.5", "//10.0.0.5/", "/media", "nas", "smb://nas/media", "//nas/média"] {
             assert!(read(share).is_err(), "{share}");
         }
+    }
+
+    #[test]
+    fn reads_values_as_people_save_them() {
+        let value = |key: &str| match key {
+            "endpoint" => Some(b" 10.0.0.1:7443\r\n".to_vec()),
+            "authUser" | "authKey" | "caBundle" => Some("\u{feff}x\r\n".into()),
+            _ => None,
+        };
+        let read = Credentials::from_secret("login", value, String::new()).unwrap();
+        assert_eq!([&*read.endpoint, &read.user, &read.key, &read.ca_bundle], ["https://10.0.0.1:7443", "x", "x", "x"]);
+        assert!(is_same_site("urn:sites:5A1C0D3E", "5a1c0d3e") && !is_same_site("5A1C0D3E", "5A1C0D3F"));
     }
 }

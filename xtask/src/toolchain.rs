@@ -135,6 +135,14 @@ const IGNITION: Module = Module {
     omits: &[],
 };
 
+/// The controller with which Flux applies manifests, for the GitOps scenario.
+const FLUX: Module = Module {
+    folder: "flux",
+    versioned_by: "github.com/fluxcd/kustomize-controller",
+    binaries: &[("kustomize-controller", "github.com/fluxcd/kustomize-controller")],
+    ..IGNITION
+};
+
 /// Environment variable with a directory that contains `etcd`, `kube-apiserver` and `kubectl`.
 pub const USER_ASSETS: &str = "KUBEBUILDER_ASSETS";
 
@@ -244,7 +252,7 @@ pub fn version_of(folder: &str) -> Result<String> {
 }
 
 fn module(folder: &str) -> Result<&'static Module> {
-    let module = MODULES.iter().chain([&PREVIOUS_KUBERNETES]).find(|module| module.folder == folder);
+    let module = MODULES.iter().chain([&PREVIOUS_KUBERNETES, &FLUX]).find(|module| module.folder == folder);
     module.with_context(|| format!("{folder} is not pinned under e2e/toolchain"))
 }
 
@@ -265,6 +273,11 @@ pub fn previous_kubernetes(progress: &Progress) -> Result<PathBuf> {
         PREVIOUS_KUBERNETES.cached(binary, package, progress)?;
     }
     PREVIOUS_KUBERNETES.cache_dir()
+}
+
+/// Returns the path of Flux's `kustomize-controller`. Builds it if it is not in the cache.
+pub fn flux(progress: &Progress) -> Result<PathBuf> {
+    program(FLUX.folder, "kustomize-controller", progress)
 }
 
 /// Returns the path of `kubectl`. Builds it if it is not in the cache.

@@ -1,8 +1,11 @@
 //! Values of other objects that the spec of a `KubeadmConfig` refers to: Secrets, and the version of the control plane.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use cluster_api::version::Version;
+use cluster_api::{labels, version::Version};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt, api::DynamicObject, discovery};
 use kubeadm::api::{files::ContentFormat, spec::KubeadmConfigSpec};
@@ -20,6 +23,8 @@ pub struct ResolvedReferences {
     pub values: BTreeMap<(String, String), Vec<u8>>,
     /// Kubernetes version of the control plane. Only set if a template needs it.
     pub control_plane_version: Option<String>,
+    /// Names of the Secrets that `clusterctl move` would leave behind: they have no owner and not its label.
+    pub unmoved: BTreeSet<String>,
 }
 
 /// Reasons why references cannot be resolved.
@@ -51,6 +56,9 @@ pub async fn resolve(
         let found = secret.as_ref().ok_or_else(|| missing("does not exist"))?;
         let value = secrets::value(found, key).ok_or_else(|| missing(&format!("has no key {key}")))?;
         resolved.values.insert((name.to_owned(), key.to_owned()), value.to_vec());
+        if found.owner_references().is_empty() && !found.labels().contains_key(labels::MOVE) {
+            resolved.unmoved.insert(name.to_owned());
+        }
         read = Some((name, secret));
     }
     if let Some(field) = first_template(spec) {
@@ -80,7 +88,8 @@ async fn control_plane_version(facts: &Facts, field: &str, client: &Client) -> R
     let Some(version) = object.data.pointer("/spec/version").and_then(|version| version.as_str()) else {
         return Ok(None);
     };
-    let parsed: Result<Version, _> = version.parse();
+    // Some control plane providers omit the patch number.
+    let parsed: Result<Version, _> = version.parse().or_else(|error| format!("{version}.0").parse().map_err(|_| error));
     parsed
         .map(|version| Some(version.to_string()))
         .map_err(|error| missing(format!("{kind} {name}: spec.version: {error}")))

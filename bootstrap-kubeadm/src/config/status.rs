@@ -169,10 +169,17 @@ impl Report {
     /// Builds the complete status. `complete` is set if the reconcile succeeded.
     pub fn to_status(&self, facts: &Facts, complete: bool, now: Timestamp) -> KubeadmConfigStatus {
         let generation = self.generation.or(facts.config.metadata.generation);
-        let mut conditions = self.conditions.clone();
-        conditions.push(self.ready());
-        conditions.push(paused::condition(Some(&facts.cluster), facts.config.meta()));
         let before = facts.config.status.clone().unwrap_or_default();
+        let paused = paused::condition(Some(&facts.cluster), facts.config.meta());
+        // Nothing else is known of a paused config, which has no status after a move.
+        if paused::is_paused(Some(&facts.cluster), facts.config.meta()) {
+            let mut conditions = before.conditions.clone();
+            conditions.retain(|condition| condition.type_ != paused.type_);
+            conditions.extend(conditions::update_conditions(&before.conditions, vec![paused], generation, now));
+            return KubeadmConfigStatus { conditions, ..before };
+        }
+        let mut conditions = self.conditions.clone();
+        conditions.extend([self.ready(), paused]);
         KubeadmConfigStatus {
             conditions: conditions::update_conditions(&before.conditions, conditions, generation, now),
             initialization: self.secret.as_ref().map(|_| Initialization { data_secret_created: Some(true) }),

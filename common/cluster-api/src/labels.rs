@@ -12,6 +12,8 @@ pub const DEPLOYMENT_NAME: &str = "cluster.x-k8s.io/deployment-name";
 pub const WATCH_FILTER: &str = "cluster.x-k8s.io/watch-filter";
 /// Label on CRDs: `clusterctl move` moves the objects of the kind. Its value is empty.
 pub const CLUSTERCTL: &str = "clusterctl.cluster.x-k8s.io";
+/// Label on objects that `clusterctl move` moves regardless of their owners. Its value is empty.
+pub const MOVE: &str = "clusterctl.cluster.x-k8s.io/move";
 /// Label on objects and templates that are managed by a cluster topology. Its value is empty.
 pub const TOPOLOGY_OWNED: &str = "topology.cluster.x-k8s.io/owned";
 
@@ -42,6 +44,8 @@ pub const REMEDIATE_MACHINE: &str = "cluster.x-k8s.io/remediate-machine";
 pub const PRE_TERMINATE_HOOK: &str = "pre-terminate.delete.hook.machine.cluster.x-k8s.io";
 /// Prefix of annotations that block the deletion of a Machine before its Node is drained.
 pub const PRE_DRAIN_HOOK: &str = "pre-drain.delete.hook.machine.cluster.x-k8s.io";
+/// Finalizer of core Cluster API on a Machine.
+pub const MACHINE_FINALIZER: &str = "machine.cluster.x-k8s.io";
 
 /// Type of the Secrets that belong to a cluster.
 pub const SECRET_TYPE: &str = "cluster.x-k8s.io/secret";

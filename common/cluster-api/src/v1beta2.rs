@@ -185,6 +185,11 @@ impl Cluster {
         self.initialization().and_then(|facts| facts.infrastructure_provisioned).unwrap_or(false)
     }
 
+    /// Returns whether the cluster is being deleted.
+    pub fn is_deleting(&self) -> bool {
+        self.metadata.deletion_timestamp.is_some()
+    }
+
     /// Returns whether the API server has been reachable once.
     pub fn is_control_plane_initialized(&self) -> bool {
         self.initialization().and_then(|facts| facts.control_plane_initialized).unwrap_or(false)
@@ -392,6 +397,14 @@ impl Machine {
     /// Returns whether the machine is being deleted.
     pub fn is_deleting(&self) -> bool {
         self.metadata.deletion_timestamp.is_some()
+    }
+
+    /// Returns whether the deletion of the machine has passed the drain and all hooks.
+    pub fn is_ready_for_termination(&self) -> bool {
+        let later =
+            ["WaitingForInfrastructureDeletion", "WaitingForBootstrapDeletion", "DeletingNode", "DeletionCompleted"];
+        let stage = crate::conditions::get(self.conditions(), crate::conditions::types::DELETING);
+        self.is_deleting() && stage.is_some_and(|stage| later.contains(&stage.reason.as_str()))
     }
 
     /// Returns whether the machine belongs to the control plane.

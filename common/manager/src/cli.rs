@@ -5,7 +5,7 @@ mod ignored_flags;
 mod migration_phases;
 mod tls;
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{
     ArgAction, Args, Parser,
@@ -120,7 +120,27 @@ pub fn parse<A: Parser>() -> A {
         );
         command.error(ErrorKind::InvalidValue, message).exit();
     }
-    A::parse()
+    // The Cluster API Operator appends flags that the manifest already has.
+    let arguments = with_merged_gates(std::env::args_os().collect(), std::env::var_os("FEATURE_GATES"));
+    let matches = command.args_override_self(true).get_matches_from(arguments);
+    A::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
+
+/// Adds to each `--feature-gates` the gates of the environment and of earlier flags. Later gates win.
+fn with_merged_gates(mut arguments: Vec<OsString>, mut gates: Option<OsString>) -> Vec<OsString> {
+    const FLAG: &str = "--feature-gates";
+    let mut follows_flag = false;
+    for argument in &mut arguments {
+        let text = argument.to_string_lossy().into_owned();
+        let given = if follows_flag { Some(("", text.as_str())) } else { text.split_at_checked(FLAG.len() + 1) };
+        if let Some((prefix, given)) = given.filter(|(prefix, _)| follows_flag || *prefix == format!("{FLAG}=")) {
+            let all = format!("{},{given}", gates.unwrap_or_default().to_string_lossy());
+            *argument = format!("{prefix}{all}").into();
+            gates = Some(all.into());
+        }
+        follows_flag = text == FLAG;
+    }
+    arguments
 }
 
 /// Returns whether a setting contains a variable of clusterctl, such as `${NAME:=default}`.
@@ -239,5 +259,13 @@ mod tests {
     fn parses_go_durations() {
         assert_eq!(duration("1h30m").unwrap(), Duration::from_secs(5400));
         assert!(duration("soon").is_err());
+    }
+
+    #[test]
+    fn merges_feature_gates_of_environment_and_flags() {
+        let given = ["m", "--feature-gates=B=true", "--feature-gates", "A=false"].map(OsString::from).to_vec();
+        let merged = with_merged_gates(given, Some("A=true,C=true".into()));
+        let gates: FeatureGates = merged[3].to_str().unwrap().parse().unwrap();
+        assert_eq!(["A", "B", "C"].map(|gate| gates.is_enabled(gate, false)), [false, true, true]);
     }
 }

@@ -5,22 +5,22 @@ use std::{path::Path, sync::Arc, task, time::Duration};
 use futures::future::BoxFuture;
 use http::{HeaderMap, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full};
-use hyper_rustls::HttpsConnector;
+use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
 use hyper_timeout::TimeoutConnector;
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use hyper_util::{client::legacy, rt::TokioExecutor};
 use kube::{
     Client, Config,
     client::{Body, ClientBuilder, ConfigExt, DynBody},
     config::{KubeConfigOptions, Kubeconfig},
 };
-use rustls::{ClientConfig, client::Resumption};
+use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use serde_json::json;
 use tower::{BoxError, Layer, Service, ServiceBuilder};
 
-use crate::metrics::{Metrics, RequestLabels};
+use crate::{
+    connector::{UnsupportedProxy, connector},
+    metrics::{Metrics, RequestLabels},
+};
 
 /// Timeout for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,6 +39,12 @@ pub enum ClientError {
     /// There is neither a kubeconfig nor a service account of a pod.
     #[error("no kubeconfig is set, and none was found: {0}")]
     Infer(#[from] kube::config::InferConfigError),
+    /// The proxy cannot be used.
+    #[error(transparent)]
+    Proxy(#[from] UnsupportedProxy),
+    /// `tls-server-name` of the kubeconfig is invalid.
+    #[error("tls-server-name: {0}")]
+    ServerName(#[from] rustls::pki_types::InvalidDnsNameError),
     /// The TLS configuration or the address is invalid.
     #[error("{0}")]
     Kube(#[from] kube::Error),
@@ -63,19 +69,17 @@ pub type WorkloadClientFactory = Arc<dyn Fn(Config) -> Result<Clients, ClientErr
 /// Returns a function that creates clients with this user agent.
 ///
 /// There may be a thousand workload clusters, so the clients are small: the two of a cluster share their TLS
-/// configuration, which caches a single session. Kubeconfigs with a proxy or a TLS server name are rare; kube's own
-/// clients serve them.
+/// configuration, which caches a single session.
 pub fn workload_client_factory(user_agent: &str) -> WorkloadClientFactory {
     let user_agent = user_agent.to_owned();
     Arc::new(move |config| {
-        if config.proxy_url.is_some() || config.tls_server_name.is_some() {
-            return clients(config, &user_agent, None);
-        }
         let mut tls = config.rustls_client_config()?;
         tls.resumption = Resumption::in_memory_sessions(1);
-        let tls = Arc::new(tls);
+        let mut http = legacy::Client::builder(TokioExecutor::new());
+        http.http1_read_buf_exact_size(READ_BUFFER_SIZE);
         let (call, stream) = client_configs(config, &user_agent);
-        Ok(Clients { call: build_workload_client(&call, &tls)?, stream: build_workload_client(&stream, &tls)? })
+        let build = |config| build_with(config, tls.clone(), &http, None);
+        Ok(Clients { call: build(&call)?, stream: build(&stream)? })
     })
 }
 
@@ -92,7 +96,7 @@ pub async fn config(kubeconfig: Option<&Path>) -> Result<Config, ClientError> {
 /// Creates the clients of a configuration. Requests are counted if `metrics` is given.
 pub fn clients(config: Config, user_agent: &str, metrics: Option<&Arc<Metrics>>) -> Result<Clients, ClientError> {
     let (call, stream) = client_configs(config, user_agent);
-    Ok(Clients { call: build(call, metrics)?, stream: build(stream, metrics)? })
+    Ok(Clients { call: build(&call, metrics)?, stream: build(&stream, metrics)? })
 }
 
 /// Returns the configurations of the two clients.
@@ -106,7 +110,7 @@ fn client_configs(config: Config, user_agent: &str) -> (Config, Config) {
 /// Returns a function that creates clients whose requests time out after `limit`.
 pub fn client_factory(config: Config, user_agent: &str, limit: Duration, metrics: &Arc<Metrics>) -> ClientFactory {
     let (config, metrics) = (with_timeouts(config, user_agent, Some(limit)), Arc::clone(metrics));
-    Arc::new(move || build(config.clone(), Some(&metrics)))
+    Arc::new(move || build(&config, Some(&metrics)))
 }
 
 fn with_timeouts(mut config: Config, user_agent: &str, read: Option<Duration>) -> Config {
@@ -123,23 +127,27 @@ fn with_timeouts(mut config: Config, user_agent: &str, read: Option<Duration>) -
     config
 }
 
-fn build(config: Config, metrics: Option<&Arc<Metrics>>) -> Result<Client, ClientError> {
-    let host = config.cluster_url.authority().map_or("", http::uri::Authority::as_str);
-    let layer = ResponseLayer { counted: metrics.map(|metrics| (Arc::clone(metrics), host.into())) };
-    Ok(ClientBuilder::try_from(config)?.with_layer(&layer).build())
+fn build(config: &Config, metrics: Option<&Arc<Metrics>>) -> Result<Client, ClientError> {
+    build_with(config, config.rustls_client_config()?, &legacy::Client::builder(TokioExecutor::new()), metrics)
 }
 
-/// Builds a client as kube does, but without tracing and compression.
-fn build_workload_client(config: &Config, tls: &Arc<ClientConfig>) -> Result<Client, ClientError> {
-    let mut http = HttpConnector::new();
-    http.enforce_http(false);
-    let mut connector = TimeoutConnector::new(HttpsConnector::from((http, Arc::clone(tls))));
+/// Builds a client as kube does, but with keepalive and proxies, and without tracing and compression.
+fn build_with(
+    config: &Config,
+    tls: ClientConfig,
+    http: &legacy::Builder,
+    metrics: Option<&Arc<Metrics>>,
+) -> Result<Client, ClientError> {
+    let mut https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+    if let Some(name) = &config.tls_server_name {
+        https = https.with_server_name_resolver(FixedServerNameResolver::new(ServerName::try_from(name.clone())?));
+    }
+    let mut connector = TimeoutConnector::new(https.enable_http1().wrap_connector(connector(config)?));
     connector.set_connect_timeout(config.connect_timeout);
     connector.set_read_timeout(config.read_timeout);
     connector.set_write_timeout(config.write_timeout);
     connector.set_reset_reader_on_write(config.reset_reader_on_write);
-    let client: legacy::Client<_, Body> =
-        legacy::Client::builder(TokioExecutor::new()).http1_read_buf_exact_size(READ_BUFFER_SIZE).build(connector);
+    let client: legacy::Client<_, Body> = http.build(connector);
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
         .option_layer(config.auth_layer()?)
@@ -149,7 +157,8 @@ fn build_workload_client(config: &Config, tls: &Arc<ClientConfig>) -> Result<Cli
             response.map(|body| Box::new(BodyExt::map_err(body, BoxError::from)) as Box<DynBody>)
         })
         .service(client);
-    let layer = ResponseLayer { counted: None };
+    let host = config.cluster_url.authority().map_or("", http::uri::Authority::as_str);
+    let layer = ResponseLayer { counted: metrics.map(|metrics| (Arc::clone(metrics), host.into())) };
     Ok(ClientBuilder::new(service, config.default_namespace.clone()).with_layer(&layer).build())
 }
 

@@ -339,6 +339,11 @@ impl Manager {
         self.webhooks = webhooks;
     }
 
+    /// Returns the webhooks that were set.
+    pub fn served_webhooks(&self) -> Webhooks {
+        self.webhooks.clone()
+    }
+
     /// Returns the namespace that the controllers watch. An empty flag means all, as in upstream's managers.
     fn namespace(&self) -> Option<&str> {
         self.args.namespace.as_deref().filter(|namespace| !namespace.is_empty())

@@ -5,16 +5,25 @@
 //! because it does not see the first one. So the [`Writer`](crate::Writer) records each write of a reconcile with the
 //! resource version that the API server returned. The next reconcile of the same object starts when the cache of the
 //! written kind has reached that version. Writes to kinds without a cache are not waited for.
+//!
+//! A cache that does not reach the version has a silent watch, or the storage of the API server was restored. It then
+//! lists its objects again, and the reconcile waits for that list.
 
-use std::{any::TypeId, collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    any::TypeId,
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 
 use crate::{ObjectKey, informer::CacheVersions};
 
-/// Time after which a reconcile starts although a cache lags. A version never arrives if the storage of the API server
-/// was restored from a backup after the write.
-const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time after which a cache that lags lists its objects again.
+const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Minimum interval between two lists of all caches.
+const RELIST_INTERVAL: Duration = Duration::from_secs(300);
 
 tokio::task_local! {
     /// Controller and object of the reconcile that runs in this task.
@@ -40,12 +49,16 @@ struct UnobservedWrite {
     key: ObjectKey,
     expected: ExpectedState,
     since: Duration,
+    /// Number of the list that was requested for this write.
+    list: Option<u64>,
 }
 
 /// Writes that the caches have not observed yet.
 #[derive(Default)]
 pub struct UnobservedWrites {
-    caches: Mutex<HashMap<TypeId, Arc<dyn CacheVersions>>>,
+    caches: Mutex<BTreeMap<TypeId, Arc<dyn CacheVersions>>>,
+    /// Time at which all caches last listed again.
+    relisted: Mutex<Option<Duration>>,
     pending: Mutex<HashMap<(&'static str, ObjectKey), Vec<UnobservedWrite>>>,
 }
 
@@ -61,12 +74,23 @@ impl UnobservedWrites {
             return;
         }
         let _ = CURRENT_RECONCILE.try_with(|reconcile| {
-            let write = UnobservedWrite { kind: TypeId::of::<K>(), key, expected, since: now };
+            let write = UnobservedWrite { kind: TypeId::of::<K>(), key, expected, since: now, list: None };
             let mut pending = self.pending.lock();
             let writes = pending.entry(reconcile.clone()).or_default();
             writes.retain(|old| !(old.kind == write.kind && old.key == write.key));
             writes.push(write);
         });
+    }
+
+    /// Lets all caches list again, because a write has shown that they do not have the state of the API server.
+    pub(crate) fn relist(&self, now: Duration) {
+        let mut relisted = self.relisted.lock();
+        if relisted.is_none_or(|last| now.saturating_sub(last) >= RELIST_INTERVAL) {
+            *relisted = Some(now);
+            for cache in self.caches.lock().values() {
+                cache.relist();
+            }
+        }
     }
 
     /// Returns whether the caches have observed all writes of earlier reconciles of this object.
@@ -75,14 +99,13 @@ impl UnobservedWrites {
         let reconcile = (controller, key.clone());
         let Some(writes) = pending.get_mut(&reconcile) else { return true };
         let caches = self.caches.lock();
-        writes.retain(|write| {
+        writes.retain_mut(|write| {
             let Some(cache) = caches.get(&write.kind) else { return false };
-            let reached = is_observed(write.expected, cache.resource_version(&write.key), cache.progress());
-            let given_up = now.saturating_sub(write.since) >= OBSERVATION_TIMEOUT;
-            if given_up && !reached {
-                tracing::warn!(object = %write.key, "Timed out waiting for the cache to observe a write. Continuing.");
+            if is_observed(write.expected, cache.resource_version(&write.key), cache.progress()) {
+                return false;
             }
-            !reached && !given_up
+            let is_late = now.saturating_sub(write.since) >= OBSERVATION_TIMEOUT;
+            !is_late || cache.last_list() < *write.list.get_or_insert_with(|| cache.relist())
         });
         if writes.is_empty() {
             pending.remove(&reconcile);
@@ -108,8 +131,8 @@ fn is_observed(expected: ExpectedState, shown: Option<u64>, progress: u64) -> bo
 mod tests {
     use super::*;
 
-    /// A cache with this version of every object, and this progress.
-    struct StubCache(Mutex<(Option<u64>, u64)>);
+    /// A cache with this version of every object, and this progress, and the number of its last list.
+    struct StubCache(Mutex<(Option<u64>, u64)>, Mutex<u64>);
 
     impl CacheVersions for StubCache {
         fn resource_version(&self, _: &ObjectKey) -> Option<u64> {
@@ -118,6 +141,14 @@ mod tests {
 
         fn progress(&self) -> u64 {
             self.0.lock().1
+        }
+
+        fn relist(&self) -> u64 {
+            self.last_list() + 1
+        }
+
+        fn last_list(&self) -> u64 {
+            *self.1.lock()
         }
     }
 
@@ -128,7 +159,7 @@ mod tests {
         expected: ExpectedState,
         shown: Option<u64>,
     ) -> (UnobservedWrites, Arc<StubCache>, ObjectKey) {
-        let cache = Arc::new(StubCache(Mutex::new((shown, shown.unwrap_or(0)))));
+        let cache = Arc::new(StubCache(Mutex::new((shown, shown.unwrap_or(0))), Mutex::new(1)));
         let (unobserved_writes, key) = (UnobservedWrites::default(), ObjectKey::new("ns", "a"));
         unobserved_writes.add_cache::<u8>(cache.clone());
         track_writes(CONTROLLER, key.clone(), async {
@@ -151,10 +182,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn stops_waiting_for_creation_after_timeout() {
-        let (unobserved_writes, _, key) = with_recorded_write(ExpectedState::AtLeast(7), None).await;
+    async fn waits_for_a_new_list_if_the_watch_is_silent() {
+        let (unobserved_writes, cache, key) = with_recorded_write(ExpectedState::AtLeast(7), None).await;
         assert!(!unobserved_writes.are_observed(CONTROLLER, &key, NOW));
-        assert!(unobserved_writes.are_observed(CONTROLLER, &key, NOW + OBSERVATION_TIMEOUT));
+        assert!(!unobserved_writes.are_observed(CONTROLLER, &key, NOW + OBSERVATION_TIMEOUT * 100));
+        *cache.1.lock() = 2;
+        assert!(unobserved_writes.are_observed(CONTROLLER, &key, NOW + OBSERVATION_TIMEOUT * 100));
     }
 
     #[tokio::test]

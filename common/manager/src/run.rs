@@ -54,10 +54,20 @@ impl RunningManager {
     }
 }
 
+/// Raises the limit of open files, as Go programs do. Each workload cluster needs several sockets.
+fn raise_file_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::warn!(%error, "Cannot raise the limit of open files.");
+    }
+}
+
 impl Manager {
     /// Runs until SIGTERM or SIGINT, or until the lease is lost.
     pub async fn run(self) -> Result<(), ManagerError> {
         let telemetry = self.telemetry.clone();
+        raise_file_limit();
         let running = self.start().await?;
         let shutdown = running.shutdown();
         tokio::spawn(async move {
@@ -77,7 +87,8 @@ impl Manager {
         self.report_flags_without_effect();
         let election = if self.args.leader_elect { Some(self.leader_config()?) } else { None };
         let shutdown = Shutdown::default();
-        let stop = shutdown.stop.clone();
+        // Reconciles that are ending still need the caches, and write through the webhooks.
+        let stop = CancellationToken::new();
         let mut servers = JoinSet::new();
         let (webhooks, certificate) = self.serve_webhooks(&mut servers, &stop).await?;
         // A pod that is shutting down must still pass its liveness probe.
@@ -99,6 +110,7 @@ impl Manager {
                 Ok(())
             };
             ending.begin();
+            stop.cancel();
             while servers.join_next().await.is_some() {}
             probes.cancel();
             result

@@ -55,6 +55,10 @@ const BUG_BACKOFF: Duration = Duration::from_secs(60);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9).saturating_sub(RELEASE_TIMEOUT);
 /// Delay after a write conflict. The cache has usually received the other write by then.
 const CONFLICT_DELAY: Duration = Duration::from_millis(100);
+/// Conflicts are expected, so their backoff is shorter than that of other errors by this factor. It begins with the sixth.
+const CONFLICT_DIVISOR: u32 = 8;
+/// Backoff of conflicts from which the caches are suspected to be out of date: the tenth in a row.
+const STALE_CONFLICTS: Duration = Duration::from_secs(3);
 /// Timeout of one reconcile. Every await in it has its own timeout; this one limits their sum.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -239,7 +243,14 @@ impl<R: Reconciler> Worker<R> {
             Ok(Outcome::Requeue(after)) => Some(*after),
             Err(error) => match error.category {
                 ErrorCategory::Transient => Some(self.random.with_jitter(queue.record_failure(key))),
-                ErrorCategory::Conflict => Some(CONFLICT_DELAY),
+                ErrorCategory::Conflict => {
+                    let backoff = queue.record_failure(key) / CONFLICT_DIVISOR;
+                    if backoff >= STALE_CONFLICTS {
+                        tracing::warn!(controller = self.name, object = %key, %error, "Writes fail with conflicts repeatedly.");
+                        self.unobserved_writes.relist(now);
+                    }
+                    Some(backoff.max(CONFLICT_DELAY))
+                }
                 ErrorCategory::Throttled(after) | ErrorCategory::Waiting(after) => Some(self.random.with_jitter(after)),
                 ErrorCategory::Terminal => None,
                 ErrorCategory::Bug => Some(self.random.with_jitter(BUG_BACKOFF)),

@@ -34,6 +34,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBE_WAIT: Duration = Duration::from_secs(2);
 /// Time after a successful probe in which the cluster counts as reachable.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for which a successful probe that no caller has waited for counts. Otherwise a slow cluster is never reachable.
+const UNUSED_PROBE: Duration = Duration::from_secs(60);
+/// Time without use after which the clients of a cluster are dropped, with their credentials. It may have been deleted.
+const UNUSED_CLIENT: Duration = Duration::from_secs(15 * 60);
 /// Shortest and longest backoff after a failed probe.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// Longest backoff for a cluster that refuses connections. It is probably starting, and a probe of it costs little.
@@ -80,6 +84,8 @@ struct ClusterEntry {
     backoff: Option<Duration>,
     /// Time of the last [`WorkloadClusters::connect`].
     used: Duration,
+    /// Ends the task that removes this entry when it is not used any more.
+    _expiry: DropGuard,
 }
 
 enum State {
@@ -137,17 +143,14 @@ impl WorkloadClusters {
         let entry = entries.remove(cluster).filter(|entry| entry.kubeconfig == kubeconfig);
         let probed = CancellationToken::new();
         let notify = probed.clone().drop_guard();
-        let (connection, entry) = match entry {
-            Some(ClusterEntry { state: State::Up { client, since, checked }, kubeconfig, backoff, .. })
-                if now.saturating_sub(checked) < PROBE_INTERVAL =>
-            {
-                let connection = Connection::Up(client.clone());
-                (
-                    connection,
-                    ClusterEntry { state: State::Up { client, since, checked }, kubeconfig, backoff, used: now },
-                )
-            }
-            Some(entry) => match &entry.state {
+        let (connection, entry) = if let Some(entry) = entry {
+            match &entry.state {
+                State::Up { client, checked, .. }
+                    if now.saturating_sub(*checked)
+                        < if entry.used < *checked { UNUSED_PROBE } else { PROBE_INTERVAL } =>
+                {
+                    (Connection::Up(client.clone()), entry)
+                }
                 State::Down { until, reason } if now < *until => (Connection::Down(reason.clone()), entry),
                 State::Probing(probed) if !probed.is_cancelled() => (Connection::Probing(probed.clone()), entry),
                 State::Up { client, since, .. } => {
@@ -158,18 +161,38 @@ impl WorkloadClusters {
                     self.probe(cluster, secret, kubeconfig, None, notify);
                     (Connection::Probing(probed.clone()), ClusterEntry { state: State::Probing(probed), ..entry })
                 }
-            },
-            None => {
-                self.probe(cluster, secret, kubeconfig, None, notify);
-                let state = State::Probing(probed.clone());
-                (
-                    Connection::Probing(probed),
-                    ClusterEntry { kubeconfig: kubeconfig.to_vec(), state, backoff: None, used: now },
-                )
             }
+        } else {
+            self.probe(cluster, secret, kubeconfig, None, notify);
+            let state = State::Probing(probed.clone());
+            (
+                Connection::Probing(probed),
+                ClusterEntry {
+                    kubeconfig: kubeconfig.to_vec(),
+                    state,
+                    backoff: None,
+                    used: now,
+                    _expiry: self.expire(cluster),
+                },
+            )
         };
-        entries.insert(cluster.clone(), entry);
+        entries.insert(cluster.clone(), ClusterEntry { used: now, ..entry });
         connection
+    }
+
+    /// Forgets a cluster once it is not used any more, unless the returned guard is dropped before.
+    fn expire(&self, cluster: &ObjectKey) -> DropGuard {
+        let (clusters, cluster, ended) = (self.clone(), cluster.clone(), CancellationToken::new());
+        let guard = ended.clone().drop_guard();
+        tokio::spawn(async move {
+            while tokio::time::timeout(UNUSED_CLIENT, ended.cancelled()).await.is_err() {
+                let used = clusters.entries.lock().get(&cluster).map(|entry| entry.used).unwrap_or_default();
+                if clusters.clock.monotonic().saturating_sub(used) >= UNUSED_CLIENT {
+                    return clusters.forget(&cluster);
+                }
+            }
+        });
+        guard
     }
 
     /// Probes a cluster in the background. `notify` notifies waiting callers when it is dropped.
@@ -326,7 +349,7 @@ impl WorkloadClient {
             Ok((forwarder, stream))
         };
         match tokio::time::timeout(PORT_FORWARD_TIMEOUT, opening).await {
-            Ok(Ok((forwarder, Some(stream)))) => Ok(PortForward { stream: Some(stream), forwarder }),
+            Ok(Ok((forwarder, Some(stream)))) => Ok(PortForward { stream: Some(stream), forwarder, port }),
             Ok(Ok((forwarder, None))) => {
                 forwarder.abort();
                 Err(timed_out("the API server did not open a stream"))
@@ -345,12 +368,18 @@ fn timed_out(reason: &str) -> kube::Error {
 pub struct PortForward {
     stream: Option<DuplexStream>,
     forwarder: Portforwarder,
+    port: u16,
 }
 
 impl PortForward {
     /// Returns the connection, or `None` if it was already taken. The [`PortForward`] must outlive it.
     pub fn take_stream(&mut self) -> Option<DuplexStream> {
         self.stream.take()
+    }
+
+    /// Returns the error that the node has reported, such as a closed port. Call it after the connection has failed.
+    pub async fn take_error(&mut self) -> Option<String> {
+        tokio::time::timeout(Duration::from_millis(200), self.forwarder.take_error(self.port)?).await.ok()?
     }
 }
 
@@ -382,9 +411,15 @@ mod tests {
     fn backoff_is_longer_for_timeouts_than_for_refused_connections() {
         let down = || Unreachable::Down("no".to_owned());
         let second = Duration::from_secs(1);
+        let entry = |backoff| ClusterEntry {
+            kubeconfig: Vec::new(),
+            state: State::Down { until: Duration::ZERO, reason: down() },
+            backoff,
+            used: Duration::ZERO,
+            _expiry: CancellationToken::new().drop_guard(),
+        };
         let waits = |took: Duration| {
-            let state = State::Down { until: Duration::ZERO, reason: down() };
-            let mut entry = ClusterEntry { kubeconfig: Vec::new(), state, backoff: None, used: Duration::ZERO };
+            let mut entry = entry(None);
             let wait = |_| {
                 entry.mark_unreachable(down(), second * 100, took, second * 100);
                 entry.backoff.unwrap_or_default()
@@ -394,8 +429,7 @@ mod tests {
         assert_eq!(waits(Duration::from_millis(5))[5], REFUSED_MAX_BACKOFF);
         let hanging = waits(PROBE_TIMEOUT);
         assert_eq!((hanging[0], hanging[1], hanging[6]), (BACKOFF.0, BACKOFF.0 * 2, BACKOFF.1));
-        let state = State::Down { until: Duration::ZERO, reason: down() };
-        let mut steady = ClusterEntry { kubeconfig: Vec::new(), state, backoff: Some(BACKOFF.1), used: Duration::ZERO };
+        let mut steady = entry(Some(BACKOFF.1));
         steady.mark_unreachable(down(), second * 100, PROBE_TIMEOUT, second * 40);
         assert_eq!(
             steady.backoff,

@@ -164,6 +164,11 @@ impl Writer {
         let key = ObjectKey::of(object);
         match self.api::<K>(&key.namespace).patch_status(&key.name, parameters, patch).await {
             Ok(written) => {
+                let version = |object: &K| version_number(object.resource_version().as_deref());
+                // The storage of the API server was restored to an earlier state.
+                if version(&written) < version(object) {
+                    self.unobserved_writes.relist(self.clock.monotonic());
+                }
                 self.record_write(&written);
                 Ok(Some(written))
             }

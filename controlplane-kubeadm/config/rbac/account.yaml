@@ -12,7 +12,6 @@ aggregationRule:
   clusterRoleSelectors:
   - matchLabels:
       kubeadm.controlplane.cluster.x-k8s.io/aggregate-to-manager: "true"
-rules: []
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

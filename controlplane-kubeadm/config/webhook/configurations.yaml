@@ -40,7 +40,7 @@ webhooks:
   rules:
   - apiGroups: [controlplane.cluster.x-k8s.io]
     apiVersions: [v1beta2]
-    operations: [CREATE, UPDATE]
+    operations: [CREATE, UPDATE, DELETE]
     resources: [kubeadmcontrolplanes]
   sideEffects: None
 - name: validation.kubeadmcontrolplanetemplate.controlplane.cluster.x-k8s.io

@@ -38,7 +38,7 @@ manager::event_reasons! {
     FAILED_SCALE_UP = "FailedScaleUp";
     /// The deletion of a Machine takes longer than usual.
     MACHINE_DELETION_DELAYED = "MachineDeletionDelayed";
-    /// The control plane is deleted after the workers, which the user has to delete.
+    /// The control plane was deleted, but remains with its Machines until its Cluster and the workers are deleted.
     WAITING_FOR_WORKERS_DELETION = "WaitingForWorkersDeletion";
 }
 
@@ -59,21 +59,15 @@ pub(super) fn adoption_refused(refusal: &str) -> WarningEvent {
     warning("Adopt", ADOPTION_FAILED, refusal)
 }
 
-/// Returns the Events of a reconcile, from its decision and the outcome. If the Cluster is being deleted, core Cluster
-/// API deletes the workers; otherwise the user has to.
-pub(super) fn collect(
-    report: &ReconcileReport,
-    error: Option<&ReconcileError>,
-    is_cluster_deleted: bool,
-) -> Vec<WarningEvent> {
+/// Returns the Events of a reconcile, from its decision and the outcome.
+pub(super) fn collect(report: &ReconcileReport, error: Option<&ReconcileError>) -> Vec<WarningEvent> {
     let mut events = Vec::new();
-    let waits_for_workers =
-        matches!(report.deletion, Some(DeletionStep::WaitingForWorkers { .. })) && !is_cluster_deleted;
-    events.extend(waits_for_workers.then(|| {
-        let note =
-            "Waiting for the other Machines and MachinePools of the Cluster to be deleted: delete them, or the Cluster";
-        warning("Delete", WAITING_FOR_WORKERS_DELETION, note)
-    }));
+    let is_in_use = report.deletion == Some(DeletionStep::WaitingForCluster);
+    events.extend(is_in_use.then(|| warning("Delete", WAITING_FOR_WORKERS_DELETION, super::report::IN_USE)));
+    let is_rolling_out =
+        matches!(report.next, Some(Ok(Step::Create { rollout: true, .. } | Step::Delete { rollout: true, .. })));
+    let unmet = super::decide::upgrade::etcd_upgrade_warning(&report.facts).filter(|_| is_rolling_out);
+    events.extend(unmet.map(|note| warning("Upgrade", ETCD_UPGRADE_REQUIRED, note)));
     let are_certificates_missing = report.certificates.status == Status::False && report.deletion.is_none();
     events.extend(are_certificates_missing.then(|| {
         let note = report.certificates.message.as_str();
@@ -182,7 +176,7 @@ mod tests {
     }
 
     fn reasons(report: &ReconcileReport, error: Option<&ReconcileError>) -> Vec<&'static str> {
-        collect(report, error, false).into_iter().map(|event| event.reason).collect()
+        collect(report, error).into_iter().map(|event| event.reason).collect()
     }
 
     #[rstest]
@@ -202,10 +196,11 @@ mod tests {
 
     #[test]
     fn reports_a_deletion_that_waits_for_workers() {
-        let waits = DeletionStep::WaitingForWorkers { pools: Vec::new(), machines: vec!["w".to_owned()] };
-        let report = ReconcileReport { deletion: Some(waits), ..report(Ok(Step::Maintain)) };
+        let mut report =
+            ReconcileReport { deletion: Some(DeletionStep::WaitingForCluster), ..report(Ok(Step::Maintain)) };
         assert_eq!(reasons(&report, None), ["WaitingForWorkersDeletion"]);
-        assert!(collect(&report, None, true).is_empty());
+        report.deletion = Some(DeletionStep::WaitingForWorkers { pools: Vec::new(), machines: vec!["w".to_owned()] });
+        assert!(collect(&report, None).is_empty());
     }
 
     #[test]
@@ -254,7 +249,7 @@ mod tests {
         let owner_remediated = owner_remediated.into_iter().map(|(name, update)| (name.to_owned(), update)).collect();
         let add_ons = Some("CoreDNS cannot be downgraded".to_owned());
         let report = ReconcileReport { owner_remediated, add_ons, ..report(Ok(Step::Maintain)) };
-        let events = collect(&report, None, false);
+        let events = collect(&report, None);
         assert_eq!(events[0].note, "Machine a cannot be remediated: why");
         assert_eq!((events.len(), events[1].reason), (2, "FailedAddOnUpgrade"));
     }

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::{Deserialize, Serialize};
 
 use super::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine};
-use crate::workload::EtcdState;
+use crate::{etcd::Minor, workload::EtcdState};
 
 /// Everything that a decision about one control plane may depend on.
 #[derive(Clone, Debug)]
@@ -23,10 +23,12 @@ pub struct Facts {
     /// Whether the version is 1.31 or later. From then on the kubelet uses the local API server, which fails with its
     /// etcd member.
     pub local_kubelet_mode: bool,
-    /// Whether new Machines run etcd 3.6 or later.
-    pub installs_etcd_3_6: bool,
+    /// The etcd that new Machines run.
+    pub etcd_target: EtcdTarget,
     /// Whether the API server has answered at least once.
     pub initialized: bool,
+    /// Whether core Cluster API may still be connected to an API server of the cluster.
+    pub is_core_connected: bool,
     /// Whether every certificate Secret exists.
     pub certificates_available: bool,
     /// A version that the topology has yet to set in the spec. Machines are not changed before that.
@@ -45,6 +47,15 @@ pub struct Facts {
     pub remediation_limits: RemediationLimits,
     /// Random number that breaks ties between failure domains.
     pub tie_breaker: u64,
+}
+
+/// The etcd of new Machines.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdTarget {
+    /// Its minor release, if that is known.
+    pub minor: Option<Minor>,
+    /// An argument in the spec with which it does not start.
+    pub removed_flag: Option<String>,
 }
 
 /// A control plane Node.

@@ -22,6 +22,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions::{ConditionUpdate, Status},
+    labels::CLUSTER_NAME,
     owner, paused,
     v1beta2::{Cluster, GROUP},
 };
@@ -123,8 +124,7 @@ impl ControlPlaneReconciler {
         report.failure = failure.map(ToString::to_string).or_else(|| report.add_ons.clone());
         let completed = report.deletion == Some(DeletionStep::Completed);
         let written = if completed { Ok(None) } else { self.write_status(&observed, &report, result.is_ok()).await };
-        let is_cluster_deleted = observed.cluster.metadata.deletion_timestamp.is_some();
-        self.emit_events(&observed, events::collect(&report, result.as_ref().err(), is_cluster_deleted)).await;
+        self.emit_events(&observed, events::collect(&report, result.as_ref().err())).await;
         let outcome = result?;
         let status_delay = written?;
         if completed {
@@ -132,6 +132,7 @@ impl ControlPlaneReconciler {
             self.retained.lock().remove(key);
             self.watcher.stop(key);
             self.secrets.forget(&ObjectKey::of(&*observed.cluster));
+            self.workload.forget(&ObjectKey::of(&*observed.cluster));
             return Ok(Outcome::AwaitChange);
         }
         Ok(outcome.requeue_within(status_delay))
@@ -212,10 +213,15 @@ impl ControlPlaneReconciler {
         } else {
             self.external_objects.machine_pools(&ObjectKey::of(&*observed.cluster)).await?
         };
-        let deletion = decide::delete::next(observed.machines.len(), &observed.other_machines, &pools);
+        let deletion = decide::delete::next(
+            observed.machines.len(),
+            !observed.cluster.is_deleting(),
+            &observed.other_machines,
+            &pools,
+        );
         report.deletion = Some(deletion.clone());
         match deletion {
-            DeletionStep::Completed => return Ok(Outcome::AwaitChange),
+            DeletionStep::Completed | DeletionStep::WaitingForCluster => return Ok(Outcome::AwaitChange),
             DeletionStep::WaitingForWorkers { .. } => {}
             DeletionStep::DeleteMachines => self.actor.delete_machines(&observed.machines).await?,
         }
@@ -230,13 +236,15 @@ impl Reconciler for ControlPlaneReconciler {
             self.watcher.stop(key);
             return Ok(Outcome::AwaitChange);
         };
-        let owner = owner::of_kind(&control_plane.metadata, GROUP, "Cluster");
-        // Core Cluster API adds the owner reference, which triggers another reconcile.
-        let Some(cluster_key) = owner.map(|owner| key.with_name(&owner.name)) else { return Ok(Outcome::AwaitChange) };
+        let deleting = control_plane.metadata.deletion_timestamp.is_some();
+        let owner = owner::of_kind(&control_plane.metadata, GROUP, "Cluster").map(|owner| &owner.name);
+        // Core Cluster API adds the owner reference, which triggers another reconcile. It does not if the Cluster was
+        // deleted without its dependents, but waits for the control plane all the same.
+        let name = owner.or_else(|| control_plane.labels().get(CLUSTER_NAME).filter(|_| deleting));
+        let Some(cluster_key) = name.map(|name| key.with_name(name)) else { return Ok(Outcome::AwaitChange) };
         let Some(cluster) = self.caches.clusters.get(&cluster_key) else {
             return Err(ReconcileError::transient(format!("Cluster {cluster_key} is not in the cache yet")));
         };
-        let deleting = control_plane.metadata.deletion_timestamp.is_some();
         if !deleting && !control_plane.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
             self.actor.add_finalizer(&control_plane).await?;
             return Ok(Outcome::AwaitChange);

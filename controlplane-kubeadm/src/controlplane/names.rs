@@ -21,8 +21,6 @@ pub const REMEDIATION_FOR: &str = "controlplane.cluster.x-k8s.io/remediation-for
 /// Annotation on a control plane: name of the Machine that is being created. It is written before any object of the
 /// Machine, so that after a crash the creation continues under the same name and leaves no orphaned objects.
 pub const NEXT_MACHINE: &str = "controlplane.cluster.x-k8s.io/next-machine";
-/// Core Cluster API's finalizer of a Machine (`clusterv1.MachineFinalizer`).
-pub const MACHINE_FINALIZER: &str = "machine.cluster.x-k8s.io";
 /// Annotation on a Machine: pre-terminate hook that keeps its infrastructure until its etcd member is removed.
 pub const CLEANUP_HOOK: &str = "pre-terminate.delete.hook.machine.cluster.x-k8s.io/kcp-cleanup";
 /// Annotation on a Cluster: version of the current step of an upgrade over several minor versions.
@@ -50,6 +48,8 @@ pub mod condition {
     pub const SCALING_UP: &str = "ScalingUp";
     /// There are more Machines than desired.
     pub const SCALING_DOWN: &str = "ScalingDown";
+    /// Only present while the control plane is not available, complete and up to date. GitOps tools wait for that.
+    pub const RECONCILING: &str = "Reconciling";
     /// Unhealthy Machines are being replaced.
     pub const REMEDIATING: &str = "Remediating";
 }

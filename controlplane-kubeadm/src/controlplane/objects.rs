@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::{
     desired_state::DesiredState,
-    names::{CLEANUP_HOOK, MACHINE_FINALIZER, REMEDIATION_FOR, machine},
+    names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
 };
 
 /// Maximum length of a label value.
@@ -89,7 +89,7 @@ fn with_desired_fields(
         owner_references: Some(vec![desired.controller_reference()]),
         // Without the finalizer, core Cluster API's first reconcile of the Machine would only add it. `MachineSet` sets
         // it too.
-        finalizers: Some(vec![MACHINE_FINALIZER.to_owned()]),
+        finalizers: Some(vec![cluster_api::labels::MACHINE_FINALIZER.to_owned()]),
         ..metadata
     };
     let spec = MachineSpec {

@@ -23,6 +23,9 @@ use crate::api::v1beta2::{Initialization, KubeadmControlPlaneStatus, LastRemedia
 
 /// Maximum number of worker names in the `Deleting` condition.
 const MAX_WORKER_NAMES: usize = 5;
+/// Message of a deleted control plane whose Cluster remains.
+pub(super) const IN_USE: &str = "The Machines are kept, because the Cluster is not being deleted: to undo the deletion, \
+                                 repeat it with --cascade=orphan, then apply the manifest again";
 
 /// Results of a reconcile, filled in as it progresses.
 pub(super) struct ReconcileReport {
@@ -129,6 +132,7 @@ impl ReconcileReport {
                     format!("KubeadmControlPlane deletion blocked because:\n{}", lines.join("\n")),
                 )
             }
+            Some(DeletionStep::WaitingForCluster) => ("InUse", IN_USE.to_owned()),
             Some(DeletionStep::DeleteMachines) => {
                 let count = self.facts.machines.len();
                 let plural = if count == 1 { "" } else { "s" };

@@ -24,12 +24,12 @@ use crate::{
     workload::{PodConnector, WorkloadWatcher},
 };
 
-/// Registers the controller with a manager and returns its cache of control planes.
+/// Registers the controller with a manager and returns its caches of control planes and Clusters.
 pub fn register(
     manager: &mut Manager,
     settings: Settings,
     pods: Arc<dyn PodConnector>,
-) -> Informer<KubeadmControlPlane> {
+) -> (Informer<KubeadmControlPlane>, Informer<Cluster>) {
     let caches = Caches {
         control_planes: manager.informer(Informer::default()),
         clusters: manager.informer(Informer::default()),
@@ -61,7 +61,7 @@ pub fn register(
         .enqueuer();
     MetadataPoller::register(manager, &control_planes, external_objects, enqueuer.clone());
     watcher.on_change(move |key| enqueuer.enqueue(key));
-    control_planes
+    (control_planes, clusters)
 }
 
 /// Returns the value of a Machine in the index [`BY_CLUSTER`].
@@ -96,10 +96,18 @@ fn control_plane_of_machine(caches: &Caches, machine: &Machine) -> Option<Object
     control_plane_of_cluster(&cluster)
 }
 
-/// Returns the control plane of a Machine's Cluster. It may not manage the Machine: its deletion waits for all Machines
-/// of the Cluster.
+/// Returns the control plane of a Machine's Cluster. Workers only matter to its deletion, which waits until they are gone.
 fn map_machine(caches: &Caches, old: Option<&Machine>, new: Option<&Machine>) -> Vec<ObjectKey> {
-    new.or(old).and_then(|machine| control_plane_of_machine(caches, machine)).into_iter().collect()
+    let is_deleting =
+        |key: &ObjectKey| caches.control_planes.get(key).is_some_and(|it| it.metadata.deletion_timestamp.is_some());
+    let matters = |key: &ObjectKey| concerns_control_plane(old, new) || (new.is_none() && is_deleting(key));
+    new.or(old).and_then(|machine| control_plane_of_machine(caches, machine)).filter(matters).into_iter().collect()
+}
+
+fn concerns_control_plane(old: Option<&Machine>, new: Option<&Machine>) -> bool {
+    let is_controlled =
+        |machine: &Machine| owner::controller_of(&machine.metadata).is_some_and(|it| it.kind == "KubeadmControlPlane");
+    old.into_iter().chain(new).any(|machine| machine.is_control_plane() || is_controlled(machine))
 }
 
 /// Returns the control plane of a KubeadmConfig that arrived in the cache after its Machine had become a Node. The
@@ -168,5 +176,13 @@ mod tests {
         assert_eq!(map_cluster(Some(&before), Some(&with_condition)), [], "only a condition changed");
         assert_eq!(map_cluster(None, Some(&cluster(&json!({"controlPlaneRef": other}), &json!([])))), []);
         assert_eq!(map_cluster(Some(&before), None), []);
+    }
+
+    #[test]
+    fn ignores_changes_of_workers() {
+        let mut machine = Machine::new("m", cluster_api::v1beta2::MachineSpec::default());
+        assert!(!concerns_control_plane(Some(&machine), Some(&machine)));
+        machine.labels_mut().insert(cluster_api::labels::CONTROL_PLANE.to_owned(), String::new());
+        assert!(concerns_control_plane(None, Some(&machine)));
     }
 }

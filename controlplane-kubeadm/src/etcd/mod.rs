@@ -2,7 +2,7 @@
 //! leadership.
 //!
 //! A client talks to one member over one connection, which the caller opens (in production a port-forward to the
-//! member's pod). The server must present a certificate that the cluster's etcd CA issued for the requested Node.
+//! member's pod). The server must present a certificate of the cluster's etcd CA, and be the member of the requested Node.
 
 mod tls;
 
@@ -27,8 +27,8 @@ use api::{
     cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
 };
 
-/// The first release of etcd that keeps its membership only in the v3 store.
-pub const ETCD_3_6: (u64, u64, u64) = (3, 6, 0);
+/// A minor release of etcd, such as `(3, 6)`.
+pub type Minor = (u64, u64);
 
 /// Timeouts for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,9 +113,9 @@ impl EtcdClusterView {
         self.members.iter().find(|member| !node.is_empty() && member.name == node)
     }
 
-    /// Whether any member is known to run etcd 3.6 or later.
-    pub fn runs_3_6(&self) -> bool {
-        self.members.iter().filter_map(EtcdMember::parsed_version).any(|parsed_version| parsed_version >= ETCD_3_6)
+    /// Whether any member is known to run a minor release or a later one.
+    pub fn runs(&self, minor: Minor) -> bool {
+        self.members.iter().filter_map(EtcdMember::parsed_version).any(|release| (release.0, release.1) >= minor)
     }
 
     /// Whether the member on a Node is the leader.
@@ -234,7 +234,16 @@ impl EtcdClient {
     async fn members(&mut self) -> Result<Vec<EtcdMember>, Error> {
         // Linearizable, because a member that lags behind could return an outdated list.
         let listed = self.cluster.member_list(MemberListRequest { linearizable: true }).await;
-        let listed = listed.map_err(|status| self.refused("MemberList", &status))?.into_inner().members;
+        let listed = listed.map_err(|status| self.refused("MemberList", &status))?.into_inner();
+        let (own, listed) = (listed.header.map(|header| header.member_id), listed.members);
+        // A member has no name until it has started.
+        if let Some(other) = listed.iter().find(|it| Some(it.id) == own && !it.name.is_empty() && it.name != self.node)
+        {
+            return Err(Error::Connect {
+                node: self.node.clone(),
+                reason: format!("member {} has answered", other.name),
+            });
+        }
         let member = |member: api::Member| EtcdMember {
             id: member.id,
             name: member.name,

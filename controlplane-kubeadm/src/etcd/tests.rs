@@ -142,8 +142,8 @@ async fn reads_members_and_transfers_leadership_of_a_real_etcd() {
     let alone = view.members[0].id;
     assert!(matches!(client.remove(alone, "n1").await, Err(Error::OnlyMember(id)) if id == alone));
 
-    // A server whose certificate is for another name is refused.
-    let other = site.connect(first.client, "n9").await;
+    // The certificate need not have the name of the Node, but the member must.
+    let other = site.connect(first.client, "n9").await.unwrap().view().await;
     assert!(matches!(other, Err(Error::Connect { .. })));
 
     // A learner that never started has no name. It can be removed, and a second removal succeeds too.

@@ -60,7 +60,14 @@ impl PodConnector for PortForwardConnector {
         Box::pin(async move {
             let mut forward = client.port_forward(KUBE_SYSTEM, &format!("etcd-{node}"), ETCD_PORT).await?;
             let stream = forward.take_stream().ok_or_else(no_stream)?;
-            let client = EtcdClient::connect(stream, options, node).await?;
+            let client = match EtcdClient::connect(stream, options, node).await {
+                Ok(client) => client,
+                Err(error) => {
+                    let reported =
+                        forward.take_error().await.map(|reason| etcd::Error::Connect { node: node.to_owned(), reason });
+                    return Err(reported.unwrap_or(error).into());
+                }
+            };
             Ok(Box::new(PortForwardedEtcd { client, _forward: forward }) as Box<dyn EtcdConnection>)
         })
     }

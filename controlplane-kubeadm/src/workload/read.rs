@@ -8,7 +8,7 @@ use kube::{Api, ResourceExt, api::ListParams};
 use manager::workload::WorkloadClient;
 
 use super::{Error, EtcdState, KUBE_SYSTEM, NODE_ROLE, NodeIdentity, PodConnector, WorkloadState};
-use crate::etcd::{ConnectOptions, EtcdClusterView, EtcdMember};
+use crate::etcd::{ConnectOptions, EtcdClusterView, EtcdMember, Minor};
 
 /// Name of the `ConfigMap` with kubeadm's configuration.
 const KUBEADM_CONFIG: &str = "kubeadm-config";
@@ -39,13 +39,13 @@ async fn with_timeout<T>(read: impl Future<Output = Result<T, Error>>) -> Result
 
 /// Reads everything that conditions and decisions depend on. `machines` are the Machines in the order in which their
 /// etcd members are tried. An error means that the API server is unreachable; requests that it refuses become part of
-/// the result. `all_versions` requests the etcd version of every member.
+/// the result. Before an upgrade of etcd to `upgrade`, the version of every member is read.
 pub async fn read(
     client: &WorkloadClient,
     pods: &dyn PodConnector,
     machines: &[NodeIdentity],
     access: &EtcdAccess,
-    all_versions: bool,
+    upgrade: Option<Minor>,
 ) -> Result<WorkloadState, Error> {
     let (nodes, pods_read) = tokio::join!(with_timeout(read_nodes(client, machines)), with_timeout(read_pods(client)));
     let mut workload =
@@ -57,8 +57,7 @@ pub async fn read(
             let nodes: Vec<_> = machines.iter().filter_map(|machine| workload.node_of(machine)).collect();
             let mut etcd = read_etcd(client, pods, &nodes, options).await;
             if let EtcdState::Known(view) = &mut etcd
-                && all_versions
-                && !view.runs_3_6()
+                && upgrade.is_some_and(|target| !view.runs(target))
             {
                 read_member_versions(client, pods, view, options).await;
             }

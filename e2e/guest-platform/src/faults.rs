@@ -123,6 +123,12 @@ pub trait FaultInjection: Send + Sync {
         Err(unsupported())
     }
 
+    /// Holds the boot of guests with these host names before kubeadm, and releases all others. A name may end in `*`.
+    fn hold_boots(&self, hosts: Vec<String>) -> Result<(), GuestError> {
+        let _ = hosts;
+        Err(unsupported())
+    }
+
     /// Crashes or reboots the guest of a VM.
     fn disrupt<'a>(&'a self, id: &'a str, disruption: Disruption) -> BoxFuture<'a, Result<(), GuestError>> {
         let _ = (id, disruption);

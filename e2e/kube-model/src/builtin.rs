@@ -16,11 +16,12 @@ pub const API_EXTENSIONS: &str = "apiextensions.k8s.io";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// Kinds that are only stored: group, kind, plural, and whether they are namespaced.
-const PLAIN: [(&str, &str, &str, bool); 5] = [
+const PLAIN: [(&str, &str, &str, bool); 6] = [
     ("", "PersistentVolume", "persistentvolumes", false),
     ("", "PersistentVolumeClaim", "persistentvolumeclaims", true),
     ("", "Service", "services", true),
     ("", "ServiceAccount", "serviceaccounts", true),
+    ("policy", "PodDisruptionBudget", "poddisruptionbudgets", true),
     ("storage.k8s.io", "VolumeAttachment", "volumeattachments", false),
 ];
 

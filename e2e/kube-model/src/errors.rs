@@ -226,6 +226,12 @@ impl ApiError {
         Self::new(403, "Forbidden", message).about(what, name)
     }
 
+    /// 429: a disruption budget does not allow an eviction.
+    pub fn disruption_budget(why: &str) -> Self {
+        let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+        Self::new(429, "TooManyRequests", message.into()).with_cause("DisruptionBudget", why, "")
+    }
+
     /// 401: the user is unknown.
     pub fn unauthorized() -> Self {
         Self::new(401, "Unauthorized", "Unauthorized".into())

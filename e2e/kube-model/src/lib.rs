@@ -48,8 +48,8 @@ pub use crate::{
     patch::Patch,
     registry::Registry,
     server::{
-        Call, DeleteParams, Deleted, List, ListParams, Listener, NumberedSources, Options, Server, Snapshot, Sources,
-        Target, WriteParams,
+        Call, DeleteParams, Deleted, List, ListParams, Listener, NumberedSources, Options, Propagation, Server,
+        Snapshot, Sources, Target, WriteParams,
     },
     stored::Stored,
     watch::WatchStream,

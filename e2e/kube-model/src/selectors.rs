@@ -34,6 +34,24 @@ impl Selector {
         }
     }
 
+    /// Converts the `LabelSelector` of an object.
+    pub fn of_labels(selector: &Value) -> Self {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let equal = selector["matchLabels"].as_object().into_iter().flatten();
+        let equal = equal.map(|(key, value)| (key.clone(), Requirement::In(vec![text(value)])));
+        let expressions = selector["matchExpressions"].as_array().into_iter().flatten().map(|expression| {
+            let values = expression["values"].as_array().into_iter().flatten().map(text).collect();
+            let requirement = match expression["operator"].as_str() {
+                Some("In") => Requirement::In(values),
+                Some("NotIn") => Requirement::NotIn(values),
+                Some("Exists") => Requirement::Exists,
+                _ => Requirement::DoesNotExist,
+            };
+            (text(&expression["key"]), requirement)
+        });
+        Self { labels: equal.chain(expressions).collect(), fields: Vec::new() }
+    }
+
     /// Whether an object is selected.
     pub fn matches(&self, object: &Value) -> bool {
         self.labels.iter().all(|(key, requirement)| requirement.matches(object::label(object, key)))

@@ -14,7 +14,7 @@ use kube::{
     runtime::{WatchStreamExt, watcher},
 };
 use kube_model::{
-    ApiError, DeleteParams, ListParams, Options, Patch, Server, Stored, Target, WatchStream, WriteParams,
+    ApiError, DeleteParams, ListParams, Options, Patch, Propagation, Server, Stored, Target, WatchStream, WriteParams,
     transport::HttpServer,
 };
 use serde_json::{Value, json};
@@ -182,4 +182,23 @@ fn snapshot_is_restored() {
     restored.delete(&maps("owner"), &DeleteParams::default()).unwrap();
     assert_eq!(restored.get(&widgets("owned"), false).unwrap_err().code(), 404);
     assert!(restored.version() > server.version());
+}
+
+#[test]
+fn deletes_dependents_by_the_propagation_policy() {
+    // Whether the owner and its dependent exist, and whether the dependent is being deleted.
+    let after = |propagation: Propagation| {
+        let server = server(Options::default());
+        let uid = put(&server, "owner", "")["metadata"]["uid"].clone();
+        let owner =
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid, "blockOwnerDeletion": true});
+        let dependent = json!({"metadata": {"name": "dependent", "finalizers": ["a/b"], "ownerReferences": [owner]}});
+        server.create(&maps(""), dependent, &WriteParams::default()).unwrap();
+        server.delete(&maps("owner"), &DeleteParams { propagation, ..DeleteParams::default() }).unwrap();
+        let dependent = server.get(&maps("dependent"), false).unwrap();
+        (server.get(&maps("owner"), false).is_ok(), dependent["metadata"]["deletionTimestamp"].is_string())
+    };
+    assert_eq!(after(Propagation::Background), (false, true));
+    assert_eq!(after(Propagation::Foreground), (true, true));
+    assert_eq!(after(Propagation::Orphan), (false, false));
 }

@@ -69,6 +69,8 @@ pub enum Fault {
     Crash(&'static str, CrashPosition, u64),
     /// A fault at a time since the start of the world.
     Timed(Duration, TimedFault),
+    /// An action of a person or a tool, after a pause. The scenario carries out these in their order.
+    Mistake(Duration, &'static str),
 }
 
 impl fmt::Display for Fault {
@@ -79,6 +81,7 @@ impl fmt::Display for Fault {
             Self::Crash(effect, position, count) => {
                 write!(formatter, "crash at {}, occurrence {count}", position.file_name(effect))
             }
+            Self::Mistake(pause, name) => write!(formatter, "after {:.3} s, a user {name}", pause.as_secs_f64()),
             Self::Timed(at, fault) => write!(formatter, "at {:.3} s: {fault:?}", at.as_secs_f64()),
         }
     }
@@ -112,15 +115,25 @@ pub struct Progress {
     pub crash_points: u64,
 }
 
-/// Maximum number of faults in one world.
+/// Maximum number of faults in one world, besides mistakes.
 const MAX_FAULTS: u64 = 12;
+/// Maximum number of mistakes in one world.
+const MAX_MISTAKES: u64 = 3;
 
 impl FaultPlan {
     /// Chooses the faults of a seed. One world in eight has only random delays.
-    pub fn from_seed(random: &SeededRandom, size: RunSize, effects: &[&'static str]) -> Self {
+    pub fn from_seed(
+        random: &SeededRandom,
+        size: RunSize,
+        effects: &[&'static str],
+        mistakes: &[&'static str],
+    ) -> Self {
         let random = random.stream("plan");
         let count = if random.one_in(8) { 0 } else { 1 + random.below(MAX_FAULTS) };
-        Self::new((0..count).map(|_| random_fault(&random, size, effects)).collect())
+        let mut faults: Vec<_> = (0..count).map(|_| random_fault(&random, size, effects)).collect();
+        let mistake = |_| Some(Fault::Mistake(seconds(&random, 0, 120), random.choose(mistakes)?));
+        faults.extend((0..random.below(MAX_MISTAKES + 1)).filter_map(mistake));
+        Self::new(faults)
     }
 
     pub fn new(faults: Vec<Fault>) -> Self {

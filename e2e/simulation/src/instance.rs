@@ -13,7 +13,7 @@ use std::{
 use jiff::SignedDuration;
 use kube::Client;
 use manager::{
-    BlockingExecutor, Dependencies, Manager, PodIdentity, ProviderIdentity,
+    BlockingExecutor, Dependencies, Manager, PodIdentity, ProviderIdentity, Webhooks,
     cli::{FeatureGates, IgnoredFlags, ManagerArgs, MigrationPhases, TlsArgs},
     client::{ClientError, Clients, WorkloadClientFactory},
     fault::{CrashHook, CrashPosition},
@@ -56,6 +56,8 @@ pub struct Environment {
     pub workload: ApiServer,
     /// Whether the Cluster is paused.
     pub is_paused: Arc<AtomicBool>,
+    /// The webhooks of each process that has run.
+    pub webhooks: Arc<Mutex<Vec<Webhooks>>>,
 }
 
 pub struct Instance {
@@ -163,6 +165,7 @@ impl Instance {
         };
         let mut manager = Manager::with_dependencies(arguments(self.leader_elect), self.identity, dependencies);
         (self.register)(&mut manager, network);
+        self.environment.webhooks.lock().push(manager.served_webhooks());
         manager
     }
 }

@@ -43,7 +43,7 @@ pub struct Run {
 }
 
 pub fn plan(scenario: &Scenario, seed: u64) -> FaultPlan {
-    FaultPlan::from_seed(&SeededRandom::new(seed), scenario.size, &(scenario.effects)())
+    FaultPlan::from_seed(&SeededRandom::new(seed), scenario.size, &(scenario.effects)(), &(scenario.mistakes)())
 }
 
 /// Runs one world with all of its faults, or only those of these indexes.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_model::{ApiError, DeleteParams, List, ListParams, Patch, Server, Target, WriteParams};
+use kube_model::{ApiError, DeleteParams, List, ListParams, Patch, Propagation, Server, Target, WriteParams};
 use manager::clock::Clock;
 use serde_json::{Value, json};
 
@@ -90,6 +90,13 @@ impl Store {
         self.record("create", kind, &name, created.map(drop));
     }
 
+    /// Replaces an object if it exists.
+    pub fn update(&self, kind: Kind, object: Value) {
+        let name = text(&object, "/metadata/name").to_owned();
+        let updated = self.server.update(&kind.target(self.namespace, &name, ""), object, &self.params());
+        self.record("update", kind, &name, updated.map(drop));
+    }
+
     /// Patches an object if it exists.
     pub fn merge(&self, kind: Kind, name: &str, patch: Value) {
         self.patch(kind, name, "", patch);
@@ -142,18 +149,21 @@ impl Store {
 
     /// Deletes an object and its dependents.
     pub fn delete(&self, kind: Kind, name: &str) {
-        self.delete_with(kind, name, None);
+        self.delete_with(kind, name, &DeleteParams::default());
+    }
+
+    pub fn delete_with_policy(&self, kind: Kind, name: &str, propagation: Propagation) {
+        self.delete_with(kind, name, &DeleteParams { propagation, ..DeleteParams::default() });
     }
 
     /// Deletes a Pod whose node does not exist, without a grace period.
     pub fn force_delete(&self, kind: Kind, name: &str) {
-        self.delete_with(kind, name, Some(0));
+        self.delete_with(kind, name, &DeleteParams { grace_seconds: Some(0), ..DeleteParams::default() });
     }
 
-    fn delete_with(&self, kind: Kind, name: &str, grace_seconds: Option<i64>) {
-        let params = DeleteParams { grace_seconds, ..DeleteParams::default() };
+    fn delete_with(&self, kind: Kind, name: &str, params: &DeleteParams) {
         let before = self.server.version();
-        let deleted = self.server.delete(&kind.target(self.namespace, name, ""), &params);
+        let deleted = self.server.delete(&kind.target(self.namespace, name, ""), params);
         if self.server.version() != before {
             self.record("delete", kind, name, deleted.map(drop));
         }

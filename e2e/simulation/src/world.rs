@@ -10,7 +10,12 @@ use std::{
 
 use jiff::Timestamp;
 use kube_model::{Options, Patch, Server, Sources, Target, WriteParams, transport::HttpServer};
-use manager::{ProviderIdentity, clock::Clock, random::Random};
+use manager::{
+    ProviderIdentity,
+    clock::Clock,
+    random::Random,
+    webhook::{Operation, Request},
+};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -24,7 +29,7 @@ use crate::{
     models::{self, Model, core::Core, workload::WorkloadCluster},
     network::ApiServer,
     random::SeededRandom,
-    store::{Store, text},
+    store::{Kind, Store, text},
 };
 
 /// Namespace of the Cluster.
@@ -96,6 +101,7 @@ impl World {
             management: api_server(&management, "", Arc::default()),
             workload: api_server(&workload_server, "workload", workload.unavailable_until()),
             is_paused: Arc::default(),
+            webhooks: Arc::default(),
         };
         let backend = Arc::clone(&workload) as Arc<dyn Backend>;
         let world = Self { journal, faults, random, user, workload, environment, backend };
@@ -152,6 +158,27 @@ impl World {
             store: self.user.clone(),
         };
         tokio::spawn(injector.run());
+    }
+
+    /// Passes a request of a user through the provider's webhooks, and returns whether they accept it. Each process must
+    /// accept it, because the last one may not have filled its caches, and would then get no requests.
+    pub fn admit(&self, kind: Kind, request: &mut Request) -> bool {
+        let path = |verb: &str| {
+            format!("/{verb}-{}-{}-{}", kind.group.replace('.', "-"), kind.version, kind.kind.to_lowercase())
+        };
+        let verbs = if request.operation == Operation::Delete { &["validate"][..] } else { &["mutate", "validate"] };
+        let all = self.environment.webhooks.lock().clone();
+        let result = all
+            .iter()
+            .try_for_each(|webhooks| verbs.iter().try_for_each(|verb| webhooks.admit(&path(verb), request).map(drop)));
+        if let Err(errors) = &result {
+            self.journal.record(
+                self.user.actor(),
+                format!("{:?} {}", request.operation, kind.plural),
+                format!("refused: {errors:?}"),
+            );
+        }
+        result.is_ok()
     }
 
     /// Pauses the Cluster for this time.

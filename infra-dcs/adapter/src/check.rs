@@ -119,6 +119,9 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
     let is_text = options.output == Output::Text;
     if is_text {
         print(&format!("Checking {}. {plan}", request.endpoint));
+        if crate::session::plain_address(&request.endpoint).is_some() {
+            print(&"Warning: without https://, the password is sent in clear text.");
+        }
     }
     let mut all = Vec::new();
     let mut report = |finding: Finding| {

@@ -10,6 +10,7 @@ pub const EFFECTS: &[&str] = &[
     "vrm-stop",
     "vrm-reset",
     "vrm-delete",
+    "vrm-mark-machine",
     "vrm-grow-disk",
     "vrm-move",
     "vrm-upload",

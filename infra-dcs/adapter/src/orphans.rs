@@ -17,7 +17,7 @@ use crate::{
     inventory,
     output::Output,
     secret::Secret,
-    service::{files::Files, machines, volumes},
+    service::{files::Files, machines, share, volumes},
     session::{Session, Sessions},
     vrm::{path_of, wire},
 };
@@ -131,7 +131,7 @@ pub struct Objects {
     machine_names: HashSet<String>,
     /// `namespace/name` of each pool.
     pools: HashSet<String>,
-    /// `namespace/name` of the machines that hold or held a pool entry. VMs of retained entries have no `DCSMachine`.
+    /// `namespace/name` of the machines that hold or held an address. Retained VMs have no `DCSMachine`.
     holders: HashSet<String>,
     /// Names of the scheduling rules of all `DCSCluster`s.
     rules: HashSet<String>,
@@ -146,7 +146,7 @@ impl fmt::Display for Objects {
 }
 
 impl Objects {
-    /// Reads the namespace `kube-system` and a complete list of each kind.
+    /// Reads the namespace `kube-system` and a complete list of each kind. That of `IPAddressClaim`s is optional.
     pub fn from_documents(documents: &[Value]) -> Result<Self, String> {
         let namespace = &find(documents, "Namespace")?["metadata"];
         let management_cluster = namespace["uid"].as_str().filter(|_| namespace["name"] == "kube-system");
@@ -160,6 +160,12 @@ impl Objects {
             for item in list["items"].as_array().ok_or_else(|| format!("the {kind} in the input has no items"))? {
                 objects.add(kind, item);
             }
+        }
+        // The claim of a retained VM has the name of its `DCSMachine`.
+        let claims = find(documents, "IPAddressClaimList").ok().and_then(|list| list["items"].as_array());
+        for metadata in claims.into_iter().flatten().map(|claim| &claim["metadata"]) {
+            let [namespace, name] = ["namespace", "name"].map(|field| metadata[field].as_str().unwrap_or_default());
+            objects.holders.insert(format!("{namespace}/{name}"));
         }
         Ok(objects)
     }
@@ -287,18 +293,33 @@ async fn compare_media(
     marked: &MarkedVms,
     report: &mut Report,
 ) -> Result<(), MachineError> {
-    let datastores = inventory::datastores(session, &[]).await?;
-    for datastore in datastores.iter().filter(|datastore| datastore.status == "NORMAL") {
-        let Some(files) = Files::on(session, &datastore.urn)?.list().await? else {
-            report.not_compared.push(format!("files on datastore {}, which the site does not list", datastore.name));
-            continue;
-        };
-        for file in &files {
-            let Some((machine, attempt)) = media_name(file.name()) else { continue };
+    let mut places = Vec::new();
+    for datastore in inventory::datastores(session, &[]).await?.iter().filter(|datastore| datastore.status == "NORMAL")
+    {
+        match Files::on(session, &datastore.urn)?.list().await? {
+            Some(files) => {
+                let names = files.iter().map(|file| file.name().to_owned()).collect();
+                places.push((format!("datastore {}", datastore.name), names));
+            }
+            None => {
+                report
+                    .not_compared
+                    .push(format!("files on datastore {}, which the site does not list", datastore.name));
+            }
+        }
+    }
+    if let Some(media) = &session.media_share {
+        match share::list(session).await {
+            Ok(names) => places.push((format!("share {}", media.address), names)),
+            Err(_) => report.not_compared.push(format!("files on share {}, which is not mounted", media.address)),
+        }
+    }
+    for (place, names) in places {
+        for name in names {
+            let Some((machine, attempt)) = media_name(&name) else { continue };
             let has_vm = marked.values().any(|(_, known)| known.starts_with(attempt));
             if !has_vm && !objects.machine_names.contains(machine) {
-                let name = format!("{} on datastore {}", file.name(), datastore.name);
-                report.add("boot medium", name, format!("DCSMachine {machine}"));
+                report.add("boot medium", format!("{name} on {place}"), format!("DCSMachine {machine}"));
             }
         }
     }

@@ -27,8 +27,14 @@ impl Secret {
 
     /// Parses the first Secret of a manifest, or of the output of `kubectl get secret --output yaml`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|_| {
-            "is neither YAML nor JSON; use the output of `kubectl get secret NAME --output yaml`".to_owned()
+        let documents: Vec<Value> = serde_saphyr::from_multiple(text.trim_start_matches('\u{feff}')).map_err(|error| {
+            // The text of the error could contain a part of the Secret.
+            let place = error.location().map(|at| format!(" in line {}, column {}", at.line(), at.column()));
+            format!(
+                "is neither YAML nor JSON{}; indent with spaces, or use the output of `kubectl get secret NAME --output \
+                 yaml`",
+                place.unwrap_or_default()
+            )
         })?;
         let document = documents.into_iter().find(|document| document["kind"] == "Secret");
         let document = document.ok_or("contains no Secret")?;
@@ -99,5 +105,11 @@ mod tests {
             let error = Secret::parse(text).err().unwrap();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn names_the_place_of_a_tab() {
+        let problem = Secret::parse("kind: Secret\nstringData:\n\tauthKey: canary\n").err().unwrap();
+        assert!(problem.contains("line 3, column") && !problem.contains("canary"), "{problem}");
     }
 }

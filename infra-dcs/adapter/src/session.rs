@@ -9,6 +9,7 @@ use std::{
 use aws_lc_rs::digest;
 use dcs_proto::{
     MachineError,
+    credentials::is_same_site,
     error::Reason,
     v1::{MediaShare, OpenSessionRequest, UserType},
 };
@@ -118,10 +119,11 @@ impl Sessions {
         }
         let profile = Profile::parse(&request.profile)?;
         let vrm = self.client(&request)?;
+        check_transport(&request.endpoint).await?;
         vrm.prepare_login(&request.credentials_version, request.not_before).await;
         let sites = vrm.get::<UnpagedLists>("/service/sites", &[]).await?.sites;
         let id = |site: &NamedObject| site.urn.rsplit(':').next().unwrap_or_default().to_owned();
-        let mut fitting = sites.iter().filter(|site| request.site.is_empty() || id(site) == request.site);
+        let mut fitting = sites.iter().filter(|site| request.site.is_empty() || is_same_site(&site.urn, &request.site));
         let (Some(found), None) = (fitting.next(), fitting.next()) else {
             let known: Vec<_> = sites.iter().map(id).collect();
             let message = format!("site {:?} does not exist; use one of {}", request.site, known.join(", "));
@@ -208,4 +210,20 @@ impl Sessions {
         clients.push_back((identity, Arc::clone(&vrm)));
         Ok(vrm)
     }
+}
+
+/// Refuses to send the password in clear text to a port that expects TLS, and warns if the site does not offer TLS there.
+async fn check_transport(endpoint: &str) -> Result<(), MachineError> {
+    let Some(address) = plain_address(endpoint) else { return Ok(()) };
+    let secure = format!("https://{address}");
+    if crate::vrm::presented_certificate(&secure).await.is_some() {
+        return Err(MachineError::new(Reason::Invalid, format!("endpoint: the site expects TLS; use {secure}")));
+    }
+    tracing::warn!("The endpoint of a site begins with http://, so its password is sent in clear text.");
+    Ok(())
+}
+
+/// Returns the address of an endpoint without TLS.
+pub(crate) fn plain_address(endpoint: &str) -> Option<&str> {
+    endpoint.split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("http")).map(|(_, address)| address)
 }

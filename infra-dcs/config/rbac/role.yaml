@@ -67,6 +67,19 @@ rules:
   resources:
   - ipaddresses
   verbs:
+  - list
+  - watch
+- apiGroups:
+  - infrastructure.cluster.x-k8s.io
+  resources:
+  - dcsmachines/finalizers
+  verbs:
+  - update
+- apiGroups:
+  - bootstrap.cluster.x-k8s.io
+  resources:
+  - kubeadmconfigs
+  verbs:
   - get
 - apiGroups:
   - ""

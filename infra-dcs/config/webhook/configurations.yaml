@@ -17,7 +17,7 @@ webhooks:
   rules:
   - apiGroups: [infrastructure.cluster.x-k8s.io]
     apiVersions: [v1beta1]
-    operations: [CREATE, UPDATE]
+    operations: [CREATE, UPDATE, DELETE]
     resources: [dcsclusters]
   sideEffects: None
 - name: validation.dcsclustertemplate.infrastructure.cluster.x-k8s.io
@@ -47,7 +47,7 @@ webhooks:
   rules:
   - apiGroups: [infrastructure.cluster.x-k8s.io]
     apiVersions: [v1beta1]
-    operations: [CREATE, UPDATE]
+    operations: [CREATE, UPDATE, DELETE]
     resources: [dcsmachines]
   # Only the spec is validated, and most writes are records of the provider in annotations.
   matchConditions:
@@ -117,4 +117,81 @@ webhooks:
     apiVersions: [v1beta1]
     operations: [CREATE, UPDATE]
     resources: [dcsremediationtemplates]
+  sideEffects: None
+- name: validation.ipaddressclaim.infrastructure.cluster.x-k8s.io
+  admissionReviewVersions: [v1]
+  clientConfig:
+    service:
+      name: capdcs-webhook-service
+      namespace: capdcs-system
+      path: /validate-infrastructure-cluster-x-k8s-io-v1beta1-ipaddressclaim
+  failurePolicy: Fail
+  matchPolicy: Equivalent
+  objectSelector:
+    matchExpressions:
+    - {key: infrastructure.cluster.x-k8s.io/dcs-address, operator: Exists}
+  rules:
+  - apiGroups: [ipam.cluster.x-k8s.io]
+    apiVersions: [v1beta2]
+    operations: [DELETE]
+    resources: [ipaddressclaims]
+  sideEffects: None
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: capdcs-mutating-webhook-configuration
+  annotations:
+    cert-manager.io/inject-ca-from: capdcs-system/capdcs-serving-cert
+webhooks:
+- name: records.dcscluster.infrastructure.cluster.x-k8s.io
+  admissionReviewVersions: [v1]
+  clientConfig:
+    service:
+      name: capdcs-webhook-service
+      namespace: capdcs-system
+      path: /mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcscluster
+  failurePolicy: Fail
+  matchPolicy: Equivalent
+  rules:
+  - apiGroups: [infrastructure.cluster.x-k8s.io]
+    apiVersions: [v1beta1]
+    operations: [UPDATE]
+    resources: [dcsclusters]
+  sideEffects: None
+- name: records.dcsiphostnamepool.infrastructure.cluster.x-k8s.io
+  admissionReviewVersions: [v1]
+  clientConfig:
+    service:
+      name: capdcs-webhook-service
+      namespace: capdcs-system
+      path: /mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcsiphostnamepool
+  failurePolicy: Fail
+  matchPolicy: Equivalent
+  # Only a replacement needs the webhook. It has no creation time.
+  matchConditions:
+  - {name: replacement, expression: "!has(object.metadata.creationTimestamp) || object.metadata.creationTimestamp == null"}
+  rules:
+  - apiGroups: [infrastructure.cluster.x-k8s.io]
+    apiVersions: [v1beta1]
+    operations: [UPDATE]
+    resources: [dcsiphostnamepools]
+  sideEffects: None
+- name: records.dcsmachine.infrastructure.cluster.x-k8s.io
+  admissionReviewVersions: [v1]
+  clientConfig:
+    service:
+      name: capdcs-webhook-service
+      namespace: capdcs-system
+      path: /mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcsmachine
+  failurePolicy: Fail
+  matchPolicy: Equivalent
+  # Only a replacement needs the webhook. It has no creation time.
+  matchConditions:
+  - {name: replacement, expression: "!has(object.metadata.creationTimestamp) || object.metadata.creationTimestamp == null"}
+  rules:
+  - apiGroups: [infrastructure.cluster.x-k8s.io]
+    apiVersions: [v1beta1]
+    operations: [UPDATE]
+    resources: [dcsmachines]
   sideEffects: None

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use cluster_api::{
-    ipam::IPAddressClaim,
+    ipam::{IPAddress, IPAddressClaim},
     labels, owner,
-    v1beta2::{Cluster, GROUP as CORE, Machine},
+    v1beta2::{Cluster, ContractReference, GROUP as CORE, Machine},
 };
-use jiff::Timestamp;
 use kube::{Resource, ResourceExt};
 use manager::{Informer, Manager, ObjectKey};
 
@@ -15,7 +14,7 @@ use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation},
     disks,
     machine::{self, MachineRecord},
-    remediation,
+    remediation::{self, RestartRequest},
 };
 
 /// Index of `DCSMachine`s by pool; values are `namespace/name` of the pool.
@@ -24,6 +23,8 @@ const BY_POOL: &str = "pool";
 const BY_CLUSTER: &str = "cluster";
 /// Index of `DCSMachine`s and pools by the IDs of the site tasks that they wait for.
 const BY_TASK: &str = "task";
+/// Index of `DCSMachine`s by the IP addresses of their NICs.
+const BY_ADDRESS: &str = "address";
 /// Index of `DCSMachine`s whose VM is being created or queued for creation. All of them have the same index value.
 const BY_QUEUE: &str = "queue";
 
@@ -46,6 +47,8 @@ pub struct Caches {
     pub remediations: Informer<DCSRemediation>,
     /// Claims to IP addresses of IPAM providers.
     pub address_claims: Informer<IPAddressClaim>,
+    /// IP addresses that IPAM providers have assigned.
+    pub addresses: Informer<IPAddress>,
 }
 
 impl Caches {
@@ -69,6 +72,7 @@ impl Caches {
                 let task = MachineRecord::from_machine(machine).ok().and_then(|record| record.task);
                 task.map(|task| task.id).into_iter().collect()
             })
+            .index(BY_ADDRESS, |machine| machine::nics(machine).into_iter().map(|nic| nic.address).collect())
             .index(BY_QUEUE, |machine| machine::is_queued(machine).then(|| BY_QUEUE.to_owned()).into_iter().collect());
         let pools = Informer::default().index(BY_TASK, |pool| {
             let disks = disks::record::from_pool(pool).unwrap_or_default();
@@ -83,6 +87,7 @@ impl Caches {
             templates: manager.informer(Informer::default()),
             remediations: manager.informer(Informer::default()),
             address_claims: manager.informer(Informer::optional()),
+            addresses: manager.informer(Informer::optional()),
         }
     }
 
@@ -94,6 +99,11 @@ impl Caches {
     /// Returns the machines of a Cluster.
     pub fn machines_of_cluster(&self, cluster: &ObjectKey) -> Vec<Arc<DCSMachine>> {
         self.machines.by_index(BY_CLUSTER, &cluster.to_string())
+    }
+
+    /// Returns the machines that have an IP address.
+    pub fn machines_with_address(&self, address: &str) -> Vec<Arc<DCSMachine>> {
+        self.machines.by_index(BY_ADDRESS, address)
     }
 
     /// Returns the machines that wait for a task of a site.
@@ -114,16 +124,25 @@ impl Caches {
         queue
     }
 
-    /// Returns the Machine that owns a `DCSMachine`.
+    /// Returns the Machine that owns a `DCSMachine`. A deleted one must find it without an owner reference too.
     pub fn owner_of(&self, machine: &DCSMachine) -> Option<Arc<Machine>> {
-        let owner = owner::of_kind(&machine.metadata, CORE, "Machine")?;
-        self.owners.get(&ObjectKey::of(machine).with_name(&owner.name))
+        if let Some(owner) = owner::of_kind(&machine.metadata, CORE, "Machine") {
+            return self.owners.get(&ObjectKey::of(machine).with_name(&owner.name));
+        }
+        machine.metadata.deletion_timestamp.as_ref()?;
+        self.owners.all().into_iter().find(|owner| refers_to(&**owner, Some(&owner.spec.infrastructure_ref), machine))
     }
 
-    /// Returns the time at which the last restart of a Machine's VM was requested.
-    pub fn restart_request(&self, owner: &Machine) -> Option<Timestamp> {
+    /// Returns the last request to restart the VM of a Machine.
+    pub fn restart_request(&self, owner: &Machine) -> Option<RestartRequest> {
         let remediation = self.remediations.get(&ObjectKey::of(owner))?;
-        remediation::restart_request(&remediation).ok().flatten().map(|request| request.at)
+        remediation::restart_request(&remediation).ok().flatten()
+    }
+
+    /// Returns the Cluster of a `DCSCluster`, also before core Cluster API has made it the owner.
+    pub fn cluster_of_infra(&self, infra: &DCSCluster) -> Option<Arc<Cluster>> {
+        let is_it = |cluster: &Arc<Cluster>| refers_to(&**cluster, cluster.spec.infrastructure_ref.as_ref(), infra);
+        self.cluster_of(infra).or_else(|| self.clusters.all().into_iter().find(is_it))
     }
 
     /// Returns the Cluster of a `DCSMachine`, according to its owner or, without one, its label.
@@ -165,6 +184,16 @@ impl Caches {
         let caches = self.clone();
         move |old, new| map(&caches, old, new)
     }
+}
+
+/// Returns whether a reference of `owner` refers to an object.
+fn refers_to<K: Resource<DynamicType = ()>>(
+    owner: &impl Resource,
+    reference: Option<&ContractReference>,
+    object: &K,
+) -> bool {
+    owner.meta().namespace == object.meta().namespace
+        && reference.is_some_and(|to| to.kind == K::kind(&()) && Some(&to.name) == object.meta().name.as_ref())
 }
 
 /// Returns a name that identifies the site of a cluster. Clusters of the same site share creation permits and workers.

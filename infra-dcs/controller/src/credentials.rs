@@ -1,6 +1,6 @@
 //! Reads the credentials of a site from a Secret.
 
-use dcs_proto::credentials::{Credentials, CredentialsError};
+use dcs_proto::credentials::{Credentials, CredentialsError, is_same_site};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -11,7 +11,7 @@ use crate::api::{DCSCluster, DCSClusterSpec};
 
 /// Annotation of a `DCSCluster` with the earliest time for the next login after a refusal, as JSON. It survives
 /// restarts of the adapter.
-const LOGIN_BACKOFF: &str = "infrastructure.cluster.x-k8s.io/dcs-login-backoff";
+pub(crate) const LOGIN_BACKOFF: &str = "infrastructure.cluster.x-k8s.io/dcs-login-backoff";
 /// Deprecated name of [`LOGIN_BACKOFF`]. It is still read, and removed when the backoff changes.
 const DEPRECATED_LOGIN_BACKOFF: &str = "infrastructure.cluster.x-k8s.io/dcs-login-silence";
 /// Maximum difference between two times that count as equal.
@@ -65,7 +65,7 @@ pub fn from_secret(secret: &Secret, spec: &DCSClusterSpec) -> Result<Credentials
     let value = |key: &str| Some(secret.data.as_ref()?.get(key)?.0.clone());
     let mut credentials = Credentials::from_secret(&name, value, secret.resource_version().unwrap_or_default())?;
     if let Some(site) = spec.site.as_ref().filter(|site| !site.is_empty()) {
-        if !credentials.site.is_empty() && credentials.site != *site {
+        if !credentials.site.is_empty() && !is_same_site(&credentials.site, site) {
             let reason = format!(
                 "is {}, but spec.site of the DCSCluster is {site}; set both to the same site",
                 credentials.site
@@ -161,8 +161,8 @@ mod tests {
     #[case(&[("userType", "1")], "S1", Err("key userType: must be"))]
     #[case(&[("site", "S2")], "S1", Err("set both to the same site"))]
     #[case(&[("authKey", "")], "S1", Err("does not have the key authKey"))]
-    #[case(&[("endpoint", "10.0.0.1")], "S1", Err("key endpoint: is not a valid URL"))]
-    #[case(&[("endpoint", "ftp://a")], "S1", Err("must be an http"))]
+    #[case(&[("endpoint", "10.0.0.1:port")], "S1", Err("key endpoint: is not a valid URL"))]
+    #[case(&[("endpoint", "ftp://a")], "S1", Err("must be a URL such as"))]
     #[case(&[("insecureSkipTLSVerify", "yes")], "S1", Err("key insecureSkipTLSVerify: must be"))]
     fn reads_credentials_from_secret(
         #[case] pairs: &[(&str, &str)],

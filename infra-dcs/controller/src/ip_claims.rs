@@ -29,8 +29,6 @@ use crate::{
 
 /// Annotation of a pool with its claims, as JSON.
 pub const ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-claims";
-/// Annotation of a pool with which users release retained entries: their IP addresses, separated by commas.
-pub const RELEASE: &str = "infrastructure.cluster.x-k8s.io/release-entries";
 
 /// Time for which a `DCSMachine` must be missing before its claim is checked. A move or a restore creates pools before
 /// machines.
@@ -71,6 +69,11 @@ impl IpClaim {
     /// Returns whether a machine holds the entry.
     pub fn is_held_by(&self, machine: &str) -> bool {
         self.machine == machine && !self.retained && self.released_at.is_none()
+    }
+
+    /// Returns the item of a request that releases this claim to an entry.
+    pub fn release_request<'a>(&'a self, ip: &'a str) -> &'a str {
+        if self.vm.is_empty() { ip } else { &self.vm }
     }
 
     /// Updates the claim with the state of its machine.
@@ -237,12 +240,17 @@ pub enum EntryChoice {
     Exhausted,
 }
 
-/// Chooses an entry for a machine.
+/// Chooses an entry for a machine of the `DCSCluster` with the name `cluster`.
 ///
 /// `recorded` protects entries of other machines whose claims were lost. An entry is not free while its disks are
-/// attached to a VM or being deleted. Entries whose disks may have data are preferred, the most recently released
-/// first, so that a replacement gets the data of its predecessor.
-pub fn choose_entry(pool: &DCSIpHostnamePool, machine: &str, recorded: &RecordedAddresses) -> EntryChoice {
+/// attached to a VM or being deleted, or belong to another cluster. Entries whose disks may have data are preferred, the
+/// most recently released first, so that a replacement gets the data of its predecessor.
+pub fn choose_entry(
+    pool: &DCSIpHostnamePool,
+    machine: &str,
+    cluster: &str,
+    recorded: &RecordedAddresses,
+) -> EntryChoice {
     let claims = from_pool(pool);
     let held_by = |entry: &PoolEntry| claims.get(entry.ip());
     let own = |entry: &&PoolEntry| held_by(entry).is_some_and(|claim| claim.is_held_by(machine));
@@ -250,11 +258,12 @@ pub fn choose_entry(pool: &DCSIpHostnamePool, machine: &str, recorded: &Recorded
         return EntryChoice::Held(entry.clone());
     }
     let Ok(disks) = record::from_pool(pool) else { return EntryChoice::Exhausted };
+    let is_usable = |disk: &record::DiskRecord| disk.vm.is_none() && !disk.ending && !disk.is_of_other_than(cluster);
     let free = |entry: &&PoolEntry| {
         !entry.ip().is_empty()
             && held_by(entry).is_none()
             && !recorded.addresses.contains(entry.ip())
-            && disk_records_of(&disks, entry).all(|disk| disk.vm.is_none() && !disk.ending)
+            && disk_records_of(&disks, entry).all(is_usable)
     };
     let may_have_data = |disk: &&record::DiskRecord| disk.used || disk.taken_over;
     let data_released_at =
@@ -271,10 +280,18 @@ fn disk_records_of<'a>(disks: &'a DiskRecords, entry: &'a PoolEntry) -> impl Ite
 
 /// Returns the claims without the entries that the user released: retained ones, and those that wait for the release
 /// delay.
-pub fn without_released(claims: &IpClaims, released: &str) -> IpClaims {
-    let released: BTreeSet<_> = released.split(',').map(str::trim).collect();
-    let is_kept = |ip: &str, claim: &IpClaim| claim.is_held_by(&claim.machine) || !released.contains(ip);
-    claims.iter().filter(|(ip, claim)| is_kept(ip, claim)).map(|(ip, claim)| (ip.clone(), claim.clone())).collect()
+pub fn without_released(claims: &IpClaims, released: &BTreeSet<String>) -> IpClaims {
+    let is_requested = |ip: &str, claim: &IpClaim| released.contains(ip) || released.contains(&claim.vm);
+    let mut claims = claims.clone();
+    claims.retain(|ip, claim| claim.is_held_by(&claim.machine) || !is_requested(ip, claim));
+    claims
+}
+
+/// Returns the number of unclaimed entries that have the volumes of another `DCSCluster` than `cluster`.
+pub fn reserved_for_others(pool: &DCSIpHostnamePool, cluster: &str) -> usize {
+    let (claims, disks) = (from_pool(pool), record::from_pool(pool).unwrap_or_default());
+    let is_reserved = |entry: &&PoolEntry| disk_records_of(&disks, entry).any(|disk| disk.is_of_other_than(cluster));
+    pool.spec.pool.iter().filter(|entry| !claims.contains_key(entry.ip())).filter(is_reserved).count()
 }
 
 /// Returns the allocations for the pool's status.
@@ -338,7 +355,7 @@ mod tests {
             (&[("a", "me", true)][..], &none, Some(("free", "b"))),
             (&[("a", "x", false), ("b", "y", true), ("c", "z", false)][..], &none, None),
         ] {
-            let chosen = ip(&choose_entry(&pool(&all, claims), "me", recorded));
+            let chosen = ip(&choose_entry(&pool(&all, claims), "me", "c", recorded));
             assert_eq!(chosen.as_ref().map(|(how, ip)| (*how, ip.as_str())), expected, "{claims:?}");
         }
     }
@@ -361,18 +378,20 @@ mod tests {
         };
         let in_a_vm = record::DiskRecord { vm: Some("urn:vm".into()), ..freed(9) };
         let deleting = record::DiskRecord { ending: true, ..freed(9) };
+        let of_other = record::DiskRecord { cluster: "other".into(), ..freed(9) };
         let blank = record::DiskRecord { used: false, ..freed(9) };
         let taken_over = record::DiskRecord { taken_over: true, ..blank.clone() };
         for (disks, expected) in [
             (&[("b", freed(1)), ("c", freed(2))][..], Some(("free", "c"))),
             (&[("b", freed(1)), ("c", in_a_vm)][..], Some(("free", "b"))),
             (&[("b", freed(1)), ("c", deleting.clone())][..], Some(("free", "b"))),
+            (&[("a", of_other.clone()), ("c", of_other)][..], Some(("free", "b"))),
             (&[("c", blank)][..], Some(("free", "a"))),
             (&[("c", taken_over)][..], Some(("free", "c"))),
             (&[("a", deleting.clone()), ("b", deleting.clone()), ("c", deleting)][..], None),
         ] {
             let pool = with_disks(pool(&["a", "b", "c"], &[]), disks);
-            let chosen = ip(&choose_entry(&pool, "me", &none));
+            let chosen = ip(&choose_entry(&pool, "me", "c", &none));
             assert_eq!(chosen.as_ref().map(|(how, ip)| (*how, ip.as_str())), expected, "{disks:?}");
         }
     }
@@ -380,7 +399,7 @@ mod tests {
     #[test]
     fn releases_only_retained_entries_on_request() {
         let pool = pool(&["a", "b"], &[("a", "x", true), ("b", "y", false)]);
-        let left = without_released(&from_pool(&pool), " a, b");
+        let left = without_released(&from_pool(&pool), &["a".into(), "b".into()].into());
         assert_eq!(left.keys().collect::<Vec<_>>(), ["b"]);
     }
 
@@ -389,7 +408,7 @@ mod tests {
         let mut pool = pool(&["a", "b"], &[]);
         pool.metadata.annotations = Some([(ANNOTATION.to_owned(), "{".to_owned())].into());
         let recorded = RecordedAddresses { addresses: BTreeSet::from(["a".to_owned()]), unknown: None };
-        assert_eq!(ip(&choose_entry(&pool, "me", &recorded)), Some(("free", "b".to_owned())));
+        assert_eq!(ip(&choose_entry(&pool, "me", "c", &recorded)), Some(("free", "b".to_owned())));
     }
 
     const URN: &str = "urn:sites:S:vms:i-1";
@@ -500,7 +519,7 @@ mod tests {
         let claims = claims_after(&pool, URN);
         pool.metadata.annotations = Some([to_annotation(&claims)].into());
         assert_eq!(
-            (choose_entry(&pool, "m", &RecordedAddresses::default()), next_release(&pool)),
+            (choose_entry(&pool, "m", "c", &RecordedAddresses::default()), next_release(&pool)),
             (EntryChoice::Exhausted, Some(at(60)))
         );
         let status = &allocation_statuses(&pool)[0];
@@ -508,7 +527,7 @@ mod tests {
         let deleting = DCSMachine { metadata: deleted_at(0), ..machine("m", Some("a"), None) };
         assert_eq!(reconcile(&pool, &[user(&deleting)], at(59)), claims);
         assert!(reconcile(&pool, &[], at(60)).is_empty(), "the delay has ended");
-        assert!(without_released(&claims, "a").is_empty(), "the user ends the delay");
+        assert!(without_released(&claims, &["a".into()].into()).is_empty(), "the user ends the delay");
         let recorded = machine("n", Some("a"), None);
         assert_eq!(reconcile(&pool, &[user(&recorded)], at(1))["a"].machine, "n");
         let mut changed = pool.clone();

@@ -19,6 +19,7 @@ mod owners;
 pub mod pool;
 mod record;
 pub mod remediation;
+pub mod requests;
 pub mod secrets;
 pub mod site;
 pub mod takeover;

@@ -67,6 +67,8 @@ pub struct RemediationReconciler {
 struct Facts<'a> {
     limits: &'a DCSRemediationSpec,
     request: Option<RestartRequest>,
+    /// Creation time of the `DCSRemediation`.
+    created: Timestamp,
     owner: &'a Machine,
     machine: Option<&'a DCSMachine>,
     /// Time that guests have to shut down by default.
@@ -113,7 +115,18 @@ fn decide(facts: &Facts<'_>) -> Plan {
         plan(step, true, "Restarting", format!("the VM is being restarted (restart {number} of {limit})"))
     };
     let request_restart = |number| restarting(Step::Restart(RestartRequest { number, at: facts.now }), number);
-    let Some(request) = facts.request else { return request_restart(1) };
+    let Some(request) = facts.request else {
+        // A health check deletes its request when the Machine is healthy. A failure soon after that is the same one.
+        let is_recent = |at: Timestamp| at.checked_add(timeout).is_ok_and(|deadline| facts.created < deadline);
+        let last = restart_of(facts.machine).filter(|restart| restart.completed_at.is_some_and(is_recent));
+        let number = last.map_or(1, |restart| restart.number.max(1).saturating_add(1));
+        let message = format!("the Machine failed again within {} s after a restart of its VM", timeout.as_secs());
+        return if number <= limit {
+            request_restart(number)
+        } else {
+            plan(hand_over, false, "RetryLimitReached", message)
+        };
+    };
     let completed_at = restart_of(facts.machine).filter(|restart| restart.requested_at == request.at);
     let completed_at = completed_at.and_then(|restart| restart.completed_at);
     let stop_timeout =
@@ -229,6 +242,7 @@ impl Reconciler for RemediationReconciler {
         let Plan { step, condition, requeue_after } = decide(&Facts {
             limits: &remediation.spec,
             request,
+            created: remediation.metadata.creation_timestamp.as_ref().map_or(self.clock.now(), |time| time.0),
             owner: &owner,
             machine: machine.as_deref(),
             stop_timeout: self.stop_timeout,
@@ -337,7 +351,7 @@ mod tests {
         /// Adds a request that was made `requested` seconds ago. The VM was running again `completed` seconds ago.
         fn restarted(mut self, number: u32, requested: i64, completed: Option<i64>) -> Self {
             self.request = Some(RestartRequest { number, at: ago(requested) });
-            let restart = Restart { requested_at: ago(requested), completed_at: completed.map(ago) };
+            let restart = Restart { requested_at: ago(requested), number, completed_at: completed.map(ago) };
             let record = MachineRecord { restart: Some(restart), ..MachineRecord::default() };
             self.machine["metadata"]["annotations"] = json!({ANNOTATION: record.to_annotation()});
             self
@@ -355,6 +369,12 @@ mod tests {
             self
         }
 
+        /// Replaces the `DCSRemediation`, as a health check does when a Machine recovers and fails again.
+        fn failed_again(mut self) -> Self {
+            self.request = None;
+            self
+        }
+
         fn retries(mut self, limit: i64) -> Self {
             self.limits.retry_limit = Some(limit);
             self
@@ -365,6 +385,7 @@ mod tests {
             decide(&Facts {
                 limits: &self.limits,
                 request: self.request,
+                created: ago(0),
                 owner: &serde_json::from_value(self.owner.clone()).unwrap(),
                 machine: Some(&machine),
                 stop_timeout: Duration::from_mins(5),
@@ -385,6 +406,9 @@ mod tests {
     #[case::remains_unhealthy(Fixture::new().restarted(1, 900, Some(600)), Step::HandOver, "RetryLimitReached")]
     #[case::has_another_try(Fixture::new().restarted(1, 900, Some(600)).retries(2), restart(2), "Restarting")]
     #[case::has_no_other_try(Fixture::new().restarted(2, 900, Some(600)).retries(2), Step::HandOver, "RetryLimitReached")]
+    #[case::fails_again_soon(Fixture::new().restarted(1, 200, Some(100)).failed_again(), Step::HandOver, "RetryLimitReached")]
+    #[case::fails_again_with_another_try(Fixture::new().restarted(1, 200, Some(100)).failed_again().retries(2), restart(2), "Restarting")]
+    #[case::fails_again_later(Fixture::new().restarted(1, 900, Some(600)).failed_again(), restart(1), "Restarting")]
     #[case::healthy(Fixture::new().owner("status.conditions", json!([condition(HEALTH_CHECK, "True", "Any")])), Step::Wait, "MachineHealthy")]
     #[case::deleted(Fixture::new().owner("metadata.deletionTimestamp", json!("2026-01-01T00:00:00Z")), Step::Wait, "MachineDeleting")]
     #[case::control_plane(Fixture::new().owner("metadata.labels", json!({labels::CONTROL_PLANE: ""})), Step::HandOver, "ControlPlaneMachine")]

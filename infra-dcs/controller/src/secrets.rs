@@ -1,9 +1,10 @@
-//! Protects the Secrets of a cluster: the generated encryption configuration, and the credentials of the site. Secrets
+//! Protects the Secrets of a cluster: the encryption configuration, and the credentials of the site. Secrets
 //! are not watched, so both are checked periodically.
 
 use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
+    labels::MOVE,
     owner, paused,
     v1beta2::{Cluster, GROUP as CORE},
 };
@@ -16,7 +17,7 @@ use manager::{
 use serde_json::{Value, json};
 
 use crate::{
-    api::{self, CLUSTER_FINALIZER, DCSCluster, crd::MOVE},
+    api::{self, CLUSTER_FINALIZER, DCSCluster},
     caches::Caches,
     cluster::{is_external, map_cluster},
     encryption,
@@ -28,7 +29,7 @@ pub const EFFECTS: &[&str] =
     &["encryption-keep-secret", "credentials-record", "credentials-protect", "credentials-release"];
 
 /// Annotation of a `DCSCluster` with the name of the Secret that has its finalizer. It is written before the finalizer.
-const PROTECTED: &str = "infrastructure.cluster.x-k8s.io/dcs-credentials";
+pub(crate) const PROTECTED: &str = "infrastructure.cluster.x-k8s.io/dcs-credentials";
 /// Maximum length of a cluster's name in a finalizer.
 const NAME_LIMIT: usize = 63;
 /// Interval between checks of the Secrets.
@@ -50,12 +51,17 @@ impl SecretReconciler {
     }
 
     async fn repair_encryption_secret(&self, infra: &DCSCluster, cluster: &Cluster) -> Result<(), ReconcileError> {
-        if infra.spec.encryption_provider_config_ref.is_some() {
+        let reference = infra.spec.encryption_provider_config_ref.as_ref();
+        let name = reference.map_or_else(|| encryption::secret_name(cluster), |reference| reference.name.clone());
+        let Some(secret) = self.secrets.cache.get_live(&ObjectKey::of(infra).with_name(name)).await? else {
             return Ok(());
-        }
-        let name = ObjectKey::of(infra).with_name(encryption::secret_name(cluster));
-        let Some(secret) = self.secrets.cache.get_live(&name).await? else { return Ok(()) };
-        let Some(patch) = encryption::correction(&secret, cluster) else { return Ok(()) };
+        };
+        // Clusters can share a referenced Secret, so none owns it.
+        let patch = match reference {
+            Some(_) => (!secret.labels().contains_key(MOVE)).then(|| json!({"metadata": {"labels": {MOVE: ""}}})),
+            None => encryption::correction(&secret, cluster),
+        };
+        let Some(patch) = patch else { return Ok(()) };
         self.secrets.merge("encryption-keep-secret", &secret, patch).await
     }
 

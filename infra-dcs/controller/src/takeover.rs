@@ -2,6 +2,7 @@
 //! left. It reads them into the caches of the controllers, and uses the decisions of the controllers.
 
 use std::{
+    collections::BTreeSet,
     fmt::{self, Display, Formatter},
     time::Duration,
 };
@@ -9,13 +10,16 @@ use std::{
 use cluster_api::{labels, paused, v1beta2::Cluster};
 use jiff::Timestamp;
 use kube::{Resource, ResourceExt};
-use manager::{Manager, ManagerError, ObjectKey, ReconcileError, secrets::SecretCache};
+use manager::{Manager, ManagerError, ObjectKey, ReconcileError, Writer, secrets::SecretCache};
 
 use crate::{
-    api::{self, DCSCluster, DCSIpHostnamePool, DCSMachine, pool::DiskPhase},
+    api::{self, DCSCluster, DCSIpHostnamePool, DCSMachine, cluster::LoadBalancerType, pool::DiskPhase},
     caches::Caches,
     cluster, credentials,
-    disks::{self, Suspension, decide::DesiredAttachment},
+    disks::{
+        self, Suspension,
+        decide::{ConvertibleDisk, DesiredAttachment},
+    },
     encryption,
     ip_claims::{self, IpClaims},
     machine::{self, MachineRecord},
@@ -24,6 +28,9 @@ use crate::{
 
 /// Time within which all objects must be listed.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Start of the names of the Secrets with files that the package of the published provider installs.
+const PACKAGED_FILES: &str = "dcs-kubernetes-";
 
 /// The plan could not be created, or needs decisions.
 #[derive(Debug, thiserror::Error)]
@@ -100,10 +107,11 @@ pub async fn run(manager: Manager) -> Result<(), TakeoverError> {
 /// Returns the plan for all objects that the manager watches.
 pub async fn plan(mut manager: Manager) -> Result<TakeoverPlan, TakeoverError> {
     let (caches, secrets, now) = (Caches::new(&mut manager), manager.secrets(), manager.clock().now());
+    let writer = manager.writer();
     manager.fill_caches(TIMEOUT).await?;
     let mut plan = TakeoverPlan::default();
     for infra in caches.infras.all() {
-        plan.add(&*infra, of_cluster(&caches, &secrets, &infra).await?);
+        plan.add(&*infra, of_cluster(&caches, &secrets, &writer, &infra).await?);
     }
     for pool in caches.pools.all() {
         plan.add(&*pool, of_pool(&caches, &pool, now));
@@ -117,7 +125,12 @@ pub async fn plan(mut manager: Manager) -> Result<TakeoverPlan, TakeoverError> {
     Ok(plan)
 }
 
-async fn of_cluster(caches: &Caches, secrets: &SecretCache, infra: &DCSCluster) -> Result<Vec<Item>, ReconcileError> {
+async fn of_cluster(
+    caches: &Caches,
+    secrets: &SecretCache,
+    writer: &Writer,
+    infra: &DCSCluster,
+) -> Result<Vec<Item>, ReconcileError> {
     let mut items = Vec::new();
     let Some(cluster) = caches.cluster_of(infra) else {
         return Ok(vec![Item::Decision("create its Cluster, or delete it: it is not reconciled without one".into())]);
@@ -125,12 +138,19 @@ async fn of_cluster(caches: &Caches, secrets: &SecretCache, infra: &DCSCluster) 
     if paused::is_paused(Some(&cluster), &infra.metadata) {
         items.push(Item::Action("wait until the cluster is resumed".into()));
     }
+    let machines = caches.machines_of_cluster(&ObjectKey::of(&*cluster));
+    let is_pending = machines.iter().any(|machine| !machine.annotations().contains_key(machine::record::ANNOTATION));
     let name = &infra.spec.credential_secret_ref.name;
     match secrets.get(&ObjectKey::of(infra).with_name(name)).await? {
         None => items.push(Item::Decision(format!("create Secret {name} with the credentials of the site"))),
         Some(secret) => {
-            let invalid = credentials::for_cluster(&secret, infra).err();
-            items.extend(invalid.map(|error| Item::Decision(format!("correct the credentials: {error}"))));
+            match credentials::for_cluster(&secret, infra) {
+                Err(error) => items.push(Item::Decision(format!("correct the credentials: {error}"))),
+                Ok(read) if is_pending && read.ca_bundle.is_empty() && !read.insecure_skip_tls_verify => items.push(Item::Action(format!(
+                    "verify the certificate of the site; if `basalt-dcs-adapter check` does not trust it, add caBundle to Secret {name}"
+                ))),
+                Ok(_) => {}
+            }
         }
     }
     if let Some(rule) = infra.status.as_ref().and_then(|status| status.control_plane_ha.as_ref()) {
@@ -140,34 +160,66 @@ async fn of_cluster(caches: &Caches, secrets: &SecretCache, infra: &DCSCluster) 
             items.push(Item::Action(format!("{verb} exclusion rule {}", cluster::control_plane_rule(infra))));
         }
     }
-    if infra.spec.encryption_provider_config_ref.is_none() && lacks_encryption_key(caches, secrets, &cluster).await? {
-        items.push(Item::Decision(encryption::describe_missing(&cluster)));
+    items.extend(of_control_plane(caches, secrets, writer, infra, &cluster).await?);
+    if is_pending {
+        items.push(Item::Action(
+            "leave CoreDNS and kube-proxy to the control plane provider; remove its annotations skip-coredns and skip-kube-proxy".into(),
+        ));
     }
     Ok(items)
 }
 
-/// Returns whether new control plane machines would wait for the encryption key of a cluster.
-async fn lacks_encryption_key(
+/// Returns what new machines would lack that the other implementation has supplied.
+async fn of_control_plane(
     caches: &Caches,
     secrets: &SecretCache,
+    writer: &Writer,
+    infra: &DCSCluster,
     cluster: &Cluster,
-) -> Result<bool, ReconcileError> {
+) -> Result<Vec<Item>, ReconcileError> {
     let key = ObjectKey::of(cluster);
-    let machines = caches.machines_of_cluster(&key);
-    if !encryption::is_in_use(cluster, machines.iter().map(AsRef::as_ref))
-        || secrets.get(&key.with_name(encryption::secret_name(cluster))).await?.is_some()
-    {
-        return Ok(false);
+    let (mut is_foreign, mut may_encrypt, mut files) = (false, false, BTreeSet::new());
+    for machine in caches.machines_of_cluster(&key) {
+        let Some(owner) = caches.owner_of(&machine).filter(|_| machine.spec.provider_id.is_some()) else { continue };
+        if MachineRecord::from_machine(&machine).is_ok_and(|record| record.media.is_some()) {
+            continue;
+        }
+        let config = encryption::config_of(writer, &owner).await?;
+        if machine.labels().contains_key(labels::CONTROL_PLANE) {
+            is_foreign = true;
+            may_encrypt |= encryption::may_encrypt(config.as_ref());
+        }
+        let sources =
+            config.iter().flat_map(|config| &config.spec.0.files).filter_map(|file| file.content_from.as_ref());
+        files.extend(sources.map(|source| source.secret.name.clone()));
     }
-    for machine in machines.iter().filter(|machine| machine.labels().contains_key(labels::CONTROL_PLANE)) {
-        let name = caches.owner_of(machine).and_then(|owner| owner.spec.bootstrap.data_secret_name.clone());
-        if let Some(name) = name
-            && let Some(bootstrap) = secrets.get(&key.with_name(name)).await?
-        {
-            return Ok(!machine::has_encryption(&bootstrap));
+    let mut decisions = Vec::new();
+    let has_reference = infra.spec.encryption_provider_config_ref.is_some();
+    // The other implementation replaces a file of the KubeadmControlPlane with its own key, so that does not count.
+    if may_encrypt && !has_reference && secrets.get(&key.with_name(encryption::secret_name(cluster))).await?.is_none() {
+        decisions.push(encryption::describe_missing(cluster));
+    }
+    for name in files {
+        match secrets.get(&key.with_name(&name)).await? {
+            None => decisions.push(format!("create Secret {name}, from which new machines get files")),
+            Some(secret) if name.starts_with(PACKAGED_FILES) && !secret.labels().contains_key(labels::MOVE) => {
+                decisions.push(format!(
+                    "Secret {name} may be deleted with the other provider, but new machines get files from it: create it \
+                     again from a copy without owners and annotations, with only the label {}",
+                    labels::MOVE
+                ));
+            }
+            Some(_) => {}
         }
     }
-    Ok(true)
+    let balancer = &infra.spec.control_plane_load_balancer;
+    let mut items: Vec<_> = decisions.into_iter().map(Item::Decision).collect();
+    if is_foreign && balancer.type_ == LoadBalancerType::Internal && balancer.image.is_none() {
+        items.push(Item::Decision(
+            "set controlPlaneLoadBalancer.image, so that new machines serve the virtual address".into(),
+        ));
+    }
+    Ok(items)
 }
 
 /// Returns the claims of a pool after the first reconcile.
@@ -196,7 +248,7 @@ fn of_pool(caches: &Caches, pool: &DCSIpHostnamePool, now: Timestamp) -> Vec<Ite
             (Some(urn), ..) if !is_recorded => {
                 items.push(Item::Action(format!("take over volume {urn} as persistent disk {key}")));
             }
-            (None, Some((vm, sequence)), _) => {
+            (None, Some(ConvertibleDisk { vm, sequence, .. }), _) => {
                 items.push(Item::Action(format!("take over disk {sequence} of VM {vm} as persistent disk {key}")));
             }
             (None, None, DesiredAttachment::Attach { vm, .. }) => {

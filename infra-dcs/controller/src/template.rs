@@ -1,10 +1,10 @@
 //! The `DCSMachineTemplate` controller reports the capacity of future nodes, which the cluster autoscaler needs to
 //! scale up from zero, and restores the owner reference to the Cluster.
 //!
-//! The capacity follows from the spec. The CPU architecture is that of the VM template, so it is read from the site
-//! once per generation.
+//! The capacity follows from the spec. The CPU architecture and the default size of the system disk are those of the VM
+//! template, so they are read from the site once per generation.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use cluster_api::{
     labels, owner, paused,
@@ -16,7 +16,8 @@ use serde_json::json;
 
 use crate::{
     api::{
-        self, DCSCluster, DCSMachineSpec, DCSMachineTemplate, template::DCSMachineTemplateStatus, template::NodeInfo,
+        self, DCSCluster, DCSMachineSpec, DCSMachineTemplate, machine::DiskSpec, template::DCSMachineTemplateStatus,
+        template::NodeInfo,
     },
     caches::Caches,
     machine::template_request,
@@ -29,6 +30,8 @@ pub const EFFECTS: &[&str] = &["template-own", "template-remove-finalizer", "tem
 
 /// Path on which the ephemeral storage of pods is located.
 const KUBELET: &str = "/var/lib/kubelet";
+/// Name of that storage in the capacity.
+const STORAGE: &str = "ephemeral-storage";
 /// Delay before an unavailable site is called again.
 const RETRY_DELAY: Duration = Duration::from_secs(120);
 
@@ -61,21 +64,26 @@ impl TemplateReconciler {
         self.caches.clusters.get(&key.with_name(cloned.labels().get(labels::CLUSTER_NAME)?))
     }
 
-    /// Reads the CPU architecture of the VM template. Returns a retry delay if the site is unavailable.
-    async fn architecture(
+    /// Reads the properties of the VM template. Returns a retry delay if the site is unavailable.
+    async fn read_vm_template(
         &self,
         spec: &DCSMachineSpec,
         infra: &DCSCluster,
-    ) -> Result<(Option<String>, Option<Duration>), ReconcileError> {
-        let Ok(site) = self.sites.of_cluster(infra, &self.secrets).await? else { return Ok((None, Some(RETRY_DELAY))) };
+    ) -> Result<(VmTemplate, Option<Duration>), ReconcileError> {
+        let unavailable = (VmTemplate::default(), Some(RETRY_DELAY));
+        let Ok(site) = self.sites.of_cluster(infra, &self.secrets).await? else { return Ok(unavailable) };
         match site.resolve_placement(template_request(spec)).await {
             Ok(found) => {
-                let architecture = found.template.map(|template| template.architecture);
-                Ok((architecture.filter(|name| !name.is_empty()), None))
+                let template = found.template.unwrap_or_default();
+                let architecture = Some(template.architecture).filter(|name| !name.is_empty());
+                Ok((
+                    VmTemplate { architecture, system_disk_gib: template.system_disk_gib.try_into().unwrap_or(0) },
+                    None,
+                ))
             }
             Err(error) => {
-                tracing::debug!(%error, "Could not read the CPU architecture of a VM template.");
-                Ok((None, Some(RETRY_DELAY)))
+                tracing::debug!(%error, "Could not read a VM template.");
+                Ok(unavailable)
             }
         }
     }
@@ -93,7 +101,7 @@ impl Reconciler for TemplateReconciler {
             fault::around("template-remove-finalizer", removed).await?;
             return Ok(Outcome::AwaitChange);
         }
-        if template.metadata.deletion_timestamp.is_some() || paused::is_paused(cluster.as_deref(), &template.metadata) {
+        if template.metadata.deletion_timestamp.is_some() {
             return Ok(Outcome::AwaitChange);
         }
         if let Some(owner) = self.owning_cluster(&template)
@@ -108,28 +116,41 @@ impl Reconciler for TemplateReconciler {
         let infra = cluster
             .as_ref()
             .and_then(|cluster| self.caches.infra_of_cluster(cluster))
+            // The status of a paused template follows its spec, but the site is not called.
+            .filter(|_| !paused::is_paused(cluster.as_deref(), &template.metadata))
             .filter(|infra| infra.status.as_ref().and_then(|status| status.ready) == Some(true));
         let spec = &template.spec.template.spec;
         let known = known(&template);
-        let (architecture, requeue_after) = match (known, infra) {
-            (Some(known), _) => (Some(known), None),
-            (None, None) => (None, None),
-            (None, Some(infra)) => self.architecture(spec, &infra).await?,
+        let (vm_template, requeue_after) = match (known, infra) {
+            (Some(known), _) => (known, None),
+            (None, None) => (VmTemplate::default(), None),
+            (None, Some(infra)) => self.read_vm_template(spec, &infra).await?,
         };
-        let status = status(spec, architecture, template.metadata.generation);
+        let status = status(spec, vm_template, template.metadata.generation);
         fault::around("template-status", self.writer.apply_status(&*template, &status)).await?;
         Ok(requeue_after.map_or(Outcome::AwaitChange, Outcome::Requeue))
     }
 }
 
-/// Returns the CPU architecture in the status, if it is that of the current generation.
-fn known(template: &DCSMachineTemplate) -> Option<String> {
-    let status = template.status.as_ref()?;
-    let is_current = status.observed_generation == template.metadata.generation;
-    status.node_info.as_ref().filter(|_| is_current)?.architecture.clone()
+/// Properties of a VM template at the site.
+#[derive(Default)]
+struct VmTemplate {
+    architecture: Option<String>,
+    /// 0 if it is unknown.
+    system_disk_gib: i64,
 }
 
-fn status(spec: &DCSMachineSpec, architecture: Option<String>, generation: Option<i64>) -> DCSMachineTemplateStatus {
+/// Returns the properties of the VM template that the status shows, if it is that of the current generation.
+fn known(template: &DCSMachineTemplate) -> Option<VmTemplate> {
+    let status =
+        template.status.as_ref().filter(|status| status.observed_generation == template.metadata.generation)?;
+    let architecture = status.node_info.as_ref()?.architecture.clone()?;
+    let system_disk_gib = status.capacity.get(STORAGE)?.trim_end_matches("Gi").parse().ok()?;
+    Some(VmTemplate { architecture: Some(architecture), system_disk_gib })
+}
+
+fn status(spec: &DCSMachineSpec, vm_template: VmTemplate, generation: Option<i64>) -> DCSMachineTemplateStatus {
+    let VmTemplate { architecture, system_disk_gib } = vm_template;
     let mut capacity = BTreeMap::new();
     if let Some(config) = &spec.vm_config {
         let mut offers = |name: &str, quantity: i64, unit: &str| {
@@ -139,8 +160,13 @@ fn status(spec: &DCSMachineSpec, architecture: Option<String>, generation: Optio
         };
         offers("cpu", config.dcs_machine_cpu_spec.quantity, "");
         offers("memory", config.dcs_machine_memory_spec.quantity, "Mi");
-        let disk = config.dcs_machine_disk_spec.iter().find(|disk| disk.path.as_deref() == Some(KUBELET));
-        offers("ephemeral-storage", disk.map_or(0, |disk| disk.quantity), "Gi");
+        // The disk with the longest mount point that contains the directory. The system disk has none.
+        let holds = |disk: &&DiskSpec| {
+            disk.path.as_ref().map_or(disk.system_volume == Some(true), |path| Path::new(KUBELET).starts_with(path))
+        };
+        let disk =
+            config.dcs_machine_disk_spec.iter().filter(holds).max_by_key(|disk| disk.path.as_ref().map(String::len));
+        offers(STORAGE, disk.map(|disk| disk.quantity).filter(|gib| *gib > 0).unwrap_or(system_disk_gib), "Gi");
     }
     let node_info = NodeInfo { architecture, operating_system: Some("linux".to_owned()) };
     DCSMachineTemplateStatus { capacity, node_info: Some(node_info), observed_generation: generation }
@@ -177,10 +203,21 @@ mod tests {
         .unwrap()
     }
 
+    fn vm_template(architecture: &str) -> VmTemplate {
+        VmTemplate { architecture: Some(architecture.to_owned()), system_disk_gib: 40 }
+    }
+
+    #[test]
+    fn reports_system_disk_of_the_vm_template_as_storage() {
+        let mut spec = template().spec.template.spec;
+        spec.vm_config.as_mut().unwrap().dcs_machine_disk_spec[1].path = Some("/var/lib/kube".into());
+        assert_eq!(status(&spec, vm_template("amd64"), None).capacity[STORAGE], "40Gi");
+    }
+
     #[test]
     fn reports_node_capacity_and_architecture() {
         let template = template();
-        let status = status(&template.spec.template.spec, Some("arm64".into()), Some(3));
+        let status = status(&template.spec.template.spec, vm_template("arm64"), Some(3));
         assert_eq!(
             serde_json::to_value(status).unwrap(),
             json!({"capacity": {"cpu": "8", "memory": "16384Mi", "ephemeral-storage": "100Gi"},
@@ -191,10 +228,10 @@ mod tests {
     #[test]
     fn reads_architecture_once_per_generation() {
         let mut template = template();
-        assert_eq!(known(&template), None);
-        template.status = Some(status(&template.spec.template.spec, Some("amd64".into()), Some(3)));
-        assert_eq!(known(&template).as_deref(), Some("amd64"));
+        assert!(known(&template).is_none());
+        template.status = Some(status(&template.spec.template.spec, vm_template("amd64"), Some(3)));
+        assert_eq!(known(&template).unwrap().architecture.as_deref(), Some("amd64"));
         template.metadata.generation = Some(4);
-        assert_eq!(known(&template), None, "it may name another VM template");
+        assert!(known(&template).is_none(), "it may name another VM template");
     }
 }

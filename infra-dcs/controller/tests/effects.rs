@@ -58,9 +58,9 @@ fn lists_effects_and_confines_them_to_act() {
                 && text.chars().all(|character| character.is_ascii_lowercase() || character == '-')
         }));
     }
-    // This is the category of all kinds.
-    named.remove("cluster-api");
+    // These are the category of all kinds, and a flag of the API server.
+    named.retain(|name| !["cluster-api", "encryption-provider-config"].contains(name));
     let listed: BTreeSet<&str> = dcs_controller::effects().collect();
     assert_eq!(named, listed, "`EFFECTS` of each controller must list exactly the names in its code");
-    assert_eq!(writes, 37, "a write was added: run it in `fault::around`, then count it here");
+    assert_eq!(writes, 41, "a write was added: run it in `fault::around`, then count it here");
 }

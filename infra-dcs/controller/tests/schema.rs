@@ -44,10 +44,8 @@ const ALLOWED: &[Allowed] = &[
     addition("/provisioning", "selects thick, thin or lazily zeroed disks"),
     addition("dcsmachinetemplates v1beta1 /status/capacity", "the cluster autoscaler reads it to scale up from zero"),
     addition("dcsmachinetemplates v1beta1 /status/nodeInfo", "the cluster autoscaler reads it to scale up from zero"),
-    addition(
-        "dcsmachinetemplates v1beta1 /status/observedGeneration",
-        "reports the generation for which the status was computed",
-    ),
+    addition("/status/observedGeneration", "reports the generation for which the status was computed"),
+    addition("/status default", "GitOps tools take an object without status for healthy"),
     addition("dcsiphostnamepools v1beta1 /status/total", "column of `kubectl get`"),
     addition("dcsiphostnamepools v1beta1 /status/free", "column of `kubectl get`"),
     addition("dcsiphostnamepools v1beta1 /status/disks", "column of `kubectl get`"),

@@ -14,8 +14,10 @@ use crate::{
     object::{ObjectReference, Objects, deleted, kind, text},
 };
 
-/// The first release of etcd 3.5 that can be upgraded to 3.6. The control plane provider has the same limit.
-const FIRST_SAFE_ETCD: (u64, u64, u64) = (3, 5, 20);
+/// For each minor release of etcd: the first patch release that can be upgraded, the version of Kubernetes that installs
+/// the next minor release, and the release to recommend. The control plane provider has the same limits.
+const FIRST_SAFE_ETCD: [((u64, u64, u64), &str, &str); 2] =
+    [((3, 5, 20), "1.34", "3.5.26"), ((3, 6, 11), "1.37", "3.6.11")];
 /// Configuration of etcd in a `KubeadmControlPlane`.
 const SPEC: &str = "/spec/kubeadmConfigSpec/clusterConfiguration/etcd";
 
@@ -53,21 +55,30 @@ pub fn clusters_with_members(objects: &Objects) -> Vec<(ObjectReference, Vec<IpA
 /// Checks the releases of the running members, if they were read, and that in the spec.
 pub(super) fn version(view: &ClusterView<'_>, members: Option<&Members>) -> Option<(Level, String)> {
     let owner = view.groups.iter().find(|group| group.is_control_plane)?.owner?;
-    let is_old = |tag: &&str| release(tag).is_some_and(|release| release < FIRST_SAFE_ETCD);
+    let limit = |tag: &str| {
+        let found = release(tag)?;
+        FIRST_SAFE_ETCD
+            .iter()
+            .find(|(first, ..)| (found.0, found.1) <= (first.0, first.1))
+            .filter(|(first, ..)| found < *first)
+    };
+    let is_old = |tag: &&str| limit(tag).is_some();
     let running: Vec<_> = members.iter().flat_map(|members| &members.images).map(|image| image_tag(image)).collect();
     let old: Vec<_> = running.iter().copied().filter(is_old).collect();
     let is_known = !running.is_empty() && running.iter().all(|tag| release(tag).is_some());
-    let subject = match (old.first(), text(owner, &format!("{SPEC}/local/imageTag"))) {
-        (Some(tag), _) => format!("etcd {tag} on {} of {} members", old.len(), running.len()),
-        (None, tag) if is_old(&tag) => format!("etcd {tag}"),
+    let (tag, subject) = match (old.first(), text(owner, &format!("{SPEC}/local/imageTag"))) {
+        (Some(tag), _) => (*tag, format!("etcd {tag} on {} of {} members", old.len(), running.len())),
+        (None, tag) if is_old(&tag) => (tag, format!("etcd {tag}")),
         _ if members.is_some() && !is_known => {
             return Some((Level::Skipped, "the releases of the running members are not known".to_owned()));
         }
         _ => return None,
     };
+    let ((major, minor, _), kubernetes, recommended) = limit(tag)?;
     let message = format!(
-        "{subject} cannot be upgraded safely to 3.6, which Kubernetes 1.34 and later install; set \
-         clusterConfiguration.etcd.local.imageTag to release 3.5.26 or a later 3.5 release before"
+        "{subject} cannot be upgraded safely to {major}.{}, which Kubernetes {kubernetes} and later install; set \
+         clusterConfiguration.etcd.local.imageTag to release {recommended} or a later {major}.{minor} release before",
+        minor + 1
     );
     Some((Level::Warning, message))
 }

@@ -230,18 +230,21 @@ fn warns_before_the_authority_of_webhooks_expires() {
 fn has_the_limit_of_the_control_plane_provider_for_etcd() {
     let source = "../controlplane-kubeadm/src/controlplane/decide/upgrade.rs";
     let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(source)).unwrap();
-    let (_, limit) = source.split_once("const FIRST_SAFE_RELEASE: (u64, u64, u64) = (").unwrap();
-    let numbers: Vec<u64> =
-        limit.split(')').next().unwrap().split(", ").map(|number| number.parse().unwrap()).collect();
-    let [major, minor, patch] = numbers[..] else { panic!("{numbers:?}") };
     let found = |tag: String| {
         let etcd = json!({"clusterConfiguration": {"etcd": {"local": {"imageTag": tag}}}});
         problems(&objects(|all| all[2]["spec"]["kubeadmConfigSpec"] = etcd.clone()))
     };
-    assert_eq!(found(format!("v{major}.{minor}.{patch}-251117")), []);
-    let old = found(format!("{major}.{minor}.{}-0", patch - 1));
-    assert_eq!((old.len(), old[0].0, old[0].1), (1, "etcd", Level::Warning));
-    assert!(old[0].2.contains("set clusterConfiguration.etcd"), "{old:?}");
+    let limits: Vec<_> = source.split("), oldest: (").skip(1).collect();
+    assert_eq!(limits.len(), 2);
+    for limit in limits {
+        let numbers: Vec<u64> =
+            limit.split(')').next().unwrap().split(", ").map(|number| number.parse().unwrap()).collect();
+        let [major, minor, patch] = numbers[..] else { panic!("{numbers:?}") };
+        assert_eq!(found(format!("v{major}.{minor}.{patch}-251117")), []);
+        let old = found(format!("{major}.{minor}.{}-0", patch - 1));
+        assert_eq!((old.len(), old[0].0, old[0].1), (1, "etcd", Level::Warning));
+        assert!(old[0].2.contains("set clusterConfiguration.etcd"), "{old:?}");
+    }
 }
 
 #[test]

@@ -39,6 +39,7 @@ const OTHER_NAMES: &[&str] = &[
     "DCSMachineTemplate",
     "DatastoreAlmostFull",
     "False",
+    "FieldsV1",
     "GenerateBootData",
     "InitLockUnreadable",
     "KeepingDisks",
@@ -51,6 +52,7 @@ const OTHER_NAMES: &[&str] = &[
     "MachinePools",
     "Machines",
     "Mi",
+    "NetworkPluginNotReady",
     "NoExecute",
     "NoSchedule",
     "NodeReady",
@@ -64,6 +66,7 @@ const OTHER_NAMES: &[&str] = &[
     "Reading",
     "ReadingFailureDomains",
     "Releasing",
+    "RemoteConnectionProbe",
     "Running",
     "Stopping",
     "String",
@@ -73,6 +76,7 @@ const OTHER_NAMES: &[&str] = &[
     "Unknown",
     "VMRetained",
     "VMWithoutMachine",
+    "VolumeDetached",
     "VolumesKept",
 ];
 

@@ -170,8 +170,8 @@ Objects without owner: 2. Nothing was changed.
 Rules and boot media only have a name, and may belong to another management cluster.
 ";
     assert_eq!((text.as_str(), output.status.code()), (expected, Some(1)));
-    // 3 lists, the Namespace, the Deployments, the Pods, 3 Secrets, and one command for two Secrets with the same site.
-    assert_eq!(connections, 10);
+    // 4 lists, the Namespace, the Deployments, the Pods, 3 Secrets, and one command for two Secrets with the same site.
+    assert_eq!(connections, 11);
     let (output, _) = run(Some(FOUND), &["orphans", "--output", "json"]).await;
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&report["orphans"][0]["site"], &report["unreadable"][1]).0, &json!("S"));

@@ -230,3 +230,19 @@ fn output_for_programs_has_stable_names() {
     let state = states().into_iter().find(|state| state.name == "pool exhausted").unwrap();
     insta::assert_json_snapshot!("json", state.explain(Some(("Machine", "demo-md-0-sh9cw-gvpt7"))).unwrap());
 }
+
+#[test]
+fn reports_deleted_objects_that_a_cluster_needs() {
+    let done = states().into_iter().find(|state| state.name == "done").unwrap();
+    let kinds = ["DCSCluster/", "DCSIpHostnamePool/", "KubeadmControlPlane/"];
+    for name in kinds.map(|kind| done.objects.keys().find(|name| name.starts_with(kind)).unwrap()) {
+        let state = changed("done", name, |object| {
+            object["metadata"]["deletionTimestamp"] = "2026-12-24T17:30:00Z".into();
+            set_condition(object, json!({"type": "Deleting", "status": "True", "reason": "InUse", "message": "m"}));
+        });
+        let report = state.explain(None).unwrap();
+        let blockers = &report.clusters[0].explanation.blockers;
+        let found: Vec<_> = blockers.iter().map(|one| (one.object.to_string(), one.waits_for)).collect();
+        assert_eq!(found, [(name.clone(), Actor::User)]);
+    }
+}

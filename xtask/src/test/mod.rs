@@ -100,8 +100,10 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
 /// Installs packages, and builds the programs that several tiers run. Tiers that run at the same time must not do that
 /// themselves.
 fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared>> {
-    // For the page of the simulated site, the commands of the manual, and shell scripts.
-    for (tier, program) in [(Tier::Unit, "chromium"), (Tier::E2e, "jq"), (Tier::Lint, "shellcheck")] {
+    // For the page of the simulated site, the commands of the manual, the health checks of Argo CD, and shell scripts.
+    for (tier, program) in
+        [(Tier::Unit, "chromium"), (Tier::E2e, "jq"), (Tier::E2e, "lua5.1"), (Tier::Lint, "shellcheck")]
+    {
         if options.wants(tier) {
             packages::ensure_for_test(program, progress)?;
         }
@@ -111,6 +113,7 @@ fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared>> {
     }
     let assets = options.assets.as_deref();
     if options.wants(Tier::E2e) {
+        toolchain::flux(progress)?;
         environment::prepare_with_rivals(assets, progress).map(Some)
     } else if options.wants(Tier::Api) || options.wants(Tier::Node) {
         environment::prepare_processes(assets, Build::Debug, progress).map(Some)

@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use manager::{
-    BlockingExecutor, ErrorCategory, EventRecorder, Manager, Outcome, ReconcileError, Writer,
+    BlockingExecutor, ErrorCategory, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Writer,
     bounded_cache::{BoundedCache, MAX_OBJECTS},
     clock::Clock,
     fault,
@@ -34,6 +34,7 @@ use tokens::TokenRefresh;
 
 /// Names of all effects. Crash points are named after them.
 pub const EFFECTS: &[&str] = &[
+    "label-referenced-secret",
     "take-init-lock",
     "remove-stale-lock",
     "release-init-lock",
@@ -161,8 +162,23 @@ impl Actor {
         Ok(DataSecret::Present)
     }
 
+    /// Reads the values that the spec refers to, and labels their Secrets so that they move with the cluster.
+    async fn resolve(&self, facts: &Facts) -> Result<ResolvedReferences, ReferenceError> {
+        let resolved = references::resolve(facts, &self.secrets, self.writer.client()).await?;
+        let patch = json!({"metadata": {"labels": {cluster_api::labels::MOVE: ""}}});
+        for name in &resolved.unmoved {
+            let key = ObjectKey::of(facts.config.as_ref()).with_name(name);
+            let labelled = self.writer.merge_unchecked::<Secret>(&key, &patch);
+            // A policy that protects the Secret must not keep machines from booting.
+            if let Err(error) = fault::around("label-referenced-secret", labelled).await {
+                tracing::warn!(%error, secret = name, "Cannot label a Secret, so clusterctl move leaves it behind.");
+            }
+        }
+        Ok(resolved)
+    }
+
     async fn init(&self, facts: &Facts, report: &mut Report) -> Result<Outcome, ReconcileError> {
-        let resolved = match references::resolve(facts, &self.secrets, self.writer.client()).await {
+        let resolved = match self.resolve(facts).await {
             Ok(resolved) => resolved,
             Err(error) => return missing_reference(error, report),
         };
@@ -247,7 +263,7 @@ impl Actor {
     }
 
     async fn join(&self, facts: &Facts, control_plane: bool, report: &mut Report) -> Result<Outcome, ReconcileError> {
-        let resolved = match references::resolve(facts, &self.secrets, self.writer.client()).await {
+        let resolved = match self.resolve(facts).await {
             Ok(resolved) => resolved,
             Err(error) => return missing_reference(error, report),
         };

@@ -80,6 +80,7 @@ impl<'a> Rendering<'a> {
 
     /// Renders nodes one nesting level deeper.
     fn block(&mut self, line: usize, nodes: &'a [Node], dot: &Value<'a>) -> Result<Flow, Error> {
+        self.spend(0).map_err(at(line))?;
         self.depth += 1;
         if self.depth > DEPTH_LIMIT {
             return Err(Error { line, cause: Cause::TooDeep });

@@ -36,6 +36,11 @@ fn limits_depth_steps_and_output() {
     assert_eq!(cause(&parentheses(DEPTH_LIMIT + 1)), Cause::TooDeep);
     assert_eq!(cause("{{ define \"a\" }}{{ template \"a\" }}{{ end }}{{ template \"a\" }}"), Cause::TooDeep);
 
+    let part = |number: usize| {
+        format!(r#"{{{{define "{}"}}}}{{{{template "{number}"}}}}{{{{template "{number}"}}}}{{{{end}}}}"#, number + 1)
+    };
+    let parts: String = (0..50).map(part).collect();
+    assert_eq!(cause(&format!(r#"{{{{define "0"}}}}{{{{end}}}}{parts}{{{{template "50"}}}}"#)), Cause::TooLong);
     assert_eq!(cause("{{ range 1000000000 }}{{ end }}"), Cause::TooLong);
     assert_eq!(
         cause("{{ $x := printf \"%1000000d\" 1 }}{{ range 1000000 }}{{ $y := html $x }}{{ end }}"),

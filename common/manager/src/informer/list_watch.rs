@@ -27,8 +27,10 @@ use crate::{
 const PAGE_SIZE: u32 = 50;
 /// Timeout for a page of a list, for the start of a watch, and between two events of a streamed list.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Duration of a watch as requested from the server, in seconds.
+/// Longest duration of a watch as requested from the server, in seconds.
 const WATCH_SECONDS: u32 = 290;
+/// Time by which a watch is shorter at most, in seconds, so that watches do not end together.
+const WATCH_JITTER: u64 = 60;
 /// Time without events after which a watch is considered dead. The server ends a live watch earlier.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS as u64 + 10);
 /// A watch that ends earlier, without an error, counts as failed.
@@ -75,7 +77,7 @@ pub(super) enum WatchError {
 
 type Events<K> = BoxStream<'static, kube::Result<WatchEvent<Decoded<K>>>>;
 
-/// Lists all objects, then watches from there. It lists again if the server no longer has the resource version.
+/// Lists all objects, then watches from there. It lists again if the server reports an error in the watch.
 pub(super) struct ListWatch<K> {
     api: Api<Decoded<K>>,
     labels: Option<String>,
@@ -85,11 +87,23 @@ pub(super) struct ListWatch<K> {
     version: Option<String>,
     watch: Option<(Instant, Events<K>)>,
     pause: Duration,
+    /// Duration of the next watch, in seconds.
+    seconds: u32,
 }
 
 impl<K: CacheableResource> ListWatch<K> {
     pub(super) fn new(api: Api<Decoded<K>>, labels: Option<String>) -> Self {
-        Self { api, labels, streams: true, version: None, watch: None, pause: BACKOFF.0 }
+        Self { api, labels, streams: true, version: None, watch: None, pause: BACKOFF.0, seconds: WATCH_SECONDS }
+    }
+
+    /// Returns whether the next event is a list.
+    pub(super) fn is_listing(&self) -> bool {
+        self.version.is_none()
+    }
+
+    /// Ends the watch, and makes the next event a list.
+    pub(super) fn restart(&mut self) {
+        (self.version, self.watch) = (None, None);
     }
 
     /// Returns the next event. After an interruption, wait for [`ListWatch::backoff`] and call it again.
@@ -106,6 +120,8 @@ impl<K: CacheableResource> ListWatch<K> {
         match status(&error).map(|status| status.code) {
             Some(410) => self.version = None,
             Some(404) => return Err(find_cause_of_not_found::<K>(self.api.clone().into_client()).await?),
+            // The version may be one of the future, after the storage of the server was restored.
+            Some(code) if code != 429 && matches!(error, WatchError::Reported(_)) => self.version = None,
             _ => {}
         }
         Err(error)
@@ -113,6 +129,7 @@ impl<K: CacheableResource> ListWatch<K> {
 
     /// Returns the pause after an interruption. It doubles until a watch delivers an event.
     pub(super) fn backoff(&mut self, error: &WatchError, random: &dyn Random) -> Duration {
+        self.seconds = WATCH_SECONDS - u32::try_from(random.below(WATCH_JITTER)).unwrap_or_default();
         let requested = match error {
             WatchError::Ended => return Duration::ZERO,
             WatchError::Failed(kube::Error::Api(status)) | WatchError::Reported(status) => retry_after(status),
@@ -131,6 +148,8 @@ impl<K: CacheableResource> ListWatch<K> {
                     self.streams = false;
                     self.list_pages().await?
                 }
+                // A server whose storage is too old reports an internal error. Try a stream again at the next list.
+                Err(error) if status(&error).is_some_and(|status| status.code == 500) => self.list_pages().await?,
                 streamed => streamed?,
             }
         } else {
@@ -207,7 +226,7 @@ impl<K: CacheableResource> ListWatch<K> {
     async fn open(&mut self, version: &str, list: bool) -> Result<Events<K>, WatchError> {
         let parameters = WatchParams {
             label_selector: self.labels.clone(),
-            timeout: Some(WATCH_SECONDS),
+            timeout: Some(self.seconds),
             send_initial_events: list,
             ..WatchParams::default()
         };

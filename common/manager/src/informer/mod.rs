@@ -20,7 +20,10 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     fmt::Debug,
     hash::Hash,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use kube::{
@@ -29,7 +32,7 @@ use kube::{
 };
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use decode::Decoded;
@@ -92,6 +95,10 @@ struct Shared<K> {
     subscribers: RwLock<Vec<Subscriber<K>>>,
     ready: watch::Sender<bool>,
     is_optional: bool,
+    /// Requests a new list.
+    relist: Notify,
+    /// Numbers of the last list that was started, and of the last one that is in the cache.
+    lists: (AtomicU64, AtomicU64),
     /// Objects that could not be decoded, with the error.
     invalid: RwLock<BTreeMap<ObjectKey, String>>,
 }
@@ -109,6 +116,8 @@ impl<K: CacheableResource> Informer<K> {
             subscribers: RwLock::default(),
             ready: watch::Sender::new(false),
             is_optional,
+            relist: Notify::new(),
+            lists: Default::default(),
             invalid: RwLock::default(),
         };
         Self { shared: Arc::new(shared) }
@@ -182,8 +191,23 @@ impl<K: CacheableResource> Informer<K> {
         let mut list_watch = ListWatch::<K>::new(K::Scope::api(client, namespace.as_deref()), labels);
         let run = async {
             loop {
-                match list_watch.next().await {
-                    Ok(event) => self.handle(event),
+                let is_listing = list_watch.is_listing();
+                let list = is_listing.then(|| self.shared.lists.0.fetch_add(1, Ordering::Relaxed) + 1);
+                let next = tokio::select! {
+                    biased;
+                    () = self.shared.relist.notified(), if !is_listing => None,
+                    next = list_watch.next() => Some(next),
+                };
+                let Some(next) = next else {
+                    tracing::warn!(kind = %K::kind(&()), "The cache is out of date. Listing again.");
+                    list_watch.restart();
+                    continue;
+                };
+                match next {
+                    Ok(event) => {
+                        self.handle(event);
+                        self.shared.lists.1.fetch_max(list.unwrap_or_default(), Ordering::Relaxed);
+                    }
                     Err(error) => {
                         if self.shared.is_optional && matches!(error, WatchError::NotServed(_)) {
                             if !self.shared.ready.send_replace(true) {
@@ -283,6 +307,10 @@ pub trait CacheVersions: Send + Sync {
     fn resource_version(&self, key: &ObjectKey) -> Option<u64>;
     /// Resource version up to which the cache has received all events of its kind.
     fn progress(&self) -> u64;
+    /// Requests a new list, and returns its number.
+    fn relist(&self) -> u64;
+    /// Number of the last list that is in the cache.
+    fn last_list(&self) -> u64;
 }
 
 impl<K: CacheableResource> CacheVersions for Informer<K> {
@@ -292,6 +320,16 @@ impl<K: CacheableResource> CacheVersions for Informer<K> {
 
     fn progress(&self) -> u64 {
         self.shared.store.read().progress()
+    }
+
+    fn relist(&self) -> u64 {
+        let number = self.shared.lists.0.load(Ordering::Relaxed) + 1;
+        self.shared.relist.notify_one();
+        number
+    }
+
+    fn last_list(&self) -> u64 {
+        self.shared.lists.1.load(Ordering::Relaxed)
     }
 }
 

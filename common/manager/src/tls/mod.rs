@@ -50,6 +50,7 @@ pub(crate) async fn serve(
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
+        let _ = stream.set_nodelay(true);
         let (acceptor, service, watcher) =
             (acceptor.clone(), TowerToHyperService::new(router.clone()), graceful.watcher());
         tokio::spawn(async move {

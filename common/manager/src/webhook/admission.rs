@@ -16,9 +16,10 @@ use kube::core::{
 use serde_json::Value;
 
 /// Operation on an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Operation {
     /// The object is being created.
+    #[default]
     Create,
     /// The object is being updated.
     Update,
@@ -27,7 +28,7 @@ pub enum Operation {
 }
 
 /// A request to an admission webhook.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Request {
     /// Operation on the object.
     pub operation: Operation,
@@ -39,6 +40,10 @@ pub struct Request {
     pub dry_run: bool,
     /// Name of the subresource; empty for the object itself.
     pub subresource: String,
+    /// Whether a deletion removes the dependents of the object first.
+    pub is_foreground: bool,
+    /// Whether the garbage collector of Kubernetes sent the request.
+    pub is_from_garbage_collector: bool,
 }
 
 impl Request {
@@ -140,7 +145,11 @@ fn to_request(request: AdmissionRequest<DynamicObject>) -> Request {
     use kube::core::admission::Operation as Asked;
     let value =
         |object: Option<DynamicObject>| object.and_then(|object| serde_json::to_value(object).ok()).unwrap_or_default();
+    // The name depends on whether the controller manager uses a service account for each controller.
+    let collectors = ["system:serviceaccount:kube-system:generic-garbage-collector", "system:kube-controller-manager"];
     Request {
+        is_from_garbage_collector: request.user_info.username.is_some_and(|name| collectors.contains(&name.as_str())),
+        is_foreground: request.options.is_some_and(|options| options.0["propagationPolicy"] == "Foreground"),
         operation: match request.operation {
             Asked::Create => Operation::Create,
             Asked::Delete => Operation::Delete,

@@ -3,8 +3,10 @@
 mod admission;
 mod certificate_manager;
 mod conversion;
+pub mod deletion;
+pub mod replacement;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -31,28 +33,49 @@ const ADMISSION_LIMIT: usize = 8 << 20;
 /// Maximum size of a conversion request, in bytes. One request can contain a whole list of objects.
 const CONVERSION_LIMIT: usize = 64 << 20;
 
+/// Admits a request, whose object it may change. Returns warnings for the user.
+type Admission = Arc<dyn Fn(&mut Request) -> Result<Vec<String>, Vec<FieldError>> + Send + Sync>;
+
 /// The webhooks of a provider.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Webhooks {
     router: Router,
+    admissions: BTreeMap<String, Admission>,
 }
 
 impl Webhooks {
     /// Adds a defaulting webhook. `default` sets the default values in the object.
     #[must_use]
-    pub fn mutate(self, path: &str, default: fn(&mut Value, &Request) -> Result<(), Vec<FieldError>>) -> Self {
-        Self { router: self.router.route(path, handler(ADMISSION_LIMIT, move |body| admission::mutate(body, default))) }
+    pub fn mutate(mut self, path: &str, default: fn(&mut Value, &Request) -> Result<(), Vec<FieldError>>) -> Self {
+        let admit = move |request: &mut Request| {
+            let mut object = request.object.clone();
+            default(&mut object, request)?;
+            request.object = object;
+            Ok(Vec::new())
+        };
+        self.admissions.insert(path.to_owned(), Arc::new(admit));
+        self.route(path, handler(ADMISSION_LIMIT, move |body| admission::mutate(body, default)))
     }
 
     /// Adds a validating webhook. `validate` returns warnings for the user, or an error for each invalid field.
     #[must_use]
     pub fn validate(
-        self,
+        mut self,
         path: &str,
         validate: impl Fn(&Request) -> Result<Vec<String>, Vec<FieldError>> + Clone + Send + Sync + 'static,
     ) -> Self {
-        let validated = handler(ADMISSION_LIMIT, move |body| admission::validate(body, &validate));
-        Self { router: self.router.route(path, validated) }
+        let admit = validate.clone();
+        self.admissions.insert(path.to_owned(), Arc::new(move |request| admit(request)));
+        self.route(path, handler(ADMISSION_LIMIT, move |body| admission::validate(body, &validate)))
+    }
+
+    /// Runs the admission webhook of a path, if there is one, for an API server in the same process.
+    pub fn admit(&self, path: &str, request: &mut Request) -> Result<Vec<String>, Vec<FieldError>> {
+        self.admissions.get(path).map_or(Ok(Vec::new()), |admit| admit(request))
+    }
+
+    fn route(self, path: &str, handler: MethodRouter) -> Self {
+        Self { router: self.router.route(path, handler), ..self }
     }
 
     /// Adds a conversion webhook. `convert` converts an object to the given API version.
@@ -62,8 +85,7 @@ impl Webhooks {
         path: &str,
         convert: impl Fn(Value, &str) -> Result<Value, String> + Clone + Send + Sync + 'static,
     ) -> Self {
-        let converted = handler(CONVERSION_LIMIT, move |body| conversion::convert(body, &convert));
-        Self { router: self.router.route(path, converted) }
+        self.route(path, handler(CONVERSION_LIMIT, move |body| conversion::convert(body, &convert)))
     }
 
     /// Returns the routes. Responses are limited in time and counted, and a panic is answered with an HTTP error.

@@ -201,7 +201,7 @@ async fn honors_retry_after_of_overloaded_server() {
     let (_cache, mut stub) = Cache::start();
     stub.next().await.fail(429, "TooManyRequests", 17);
     let began = Instant::now();
-    stub.next().await.fail(500, "InternalError", 0);
+    stub.next().await.fail(503, "ServiceUnavailable", 0);
     assert!(began.elapsed() >= Duration::from_secs(17));
     let began = Instant::now();
     let _watch = stub.next().await.list(&[], 1);
@@ -242,4 +242,25 @@ async fn optional_cache_is_empty_until_kind_is_served() {
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!((informer.is_served(), informer.all().len()), (true, 1));
     stop.cancel();
+}
+
+#[tokio::test(start_paused = true)]
+async fn lists_in_pages_if_the_storage_of_the_server_cannot_stream() {
+    let (cache, mut stub) = Cache::start();
+    stub.next().await.fail(500, "InternalError", 0);
+    let request = stub.next().await;
+    assert!(!request.is_streamed_list());
+    request.json(&page(&[object("a", 1)], 1, ""));
+    assert_eq!(cache.changes().await, ["a ->1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lists_again_after_the_storage_was_restored() {
+    let (cache, mut stub) = Cache::start();
+    let watch = stub.next().await.list(&[object("a", 900)], 900);
+    let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 504, "reason": "Timeout",
+        "message": "Too large resource version: 900, current: 5", "metadata": {}});
+    watch.event("ERROR", &status);
+    let _watch = stub.next().await.list(&[object("a", 5)], 5);
+    assert_eq!(cache.changes().await, ["a ->900", "a 900>5"]);
 }

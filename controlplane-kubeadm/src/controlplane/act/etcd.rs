@@ -31,7 +31,7 @@ impl ControlPlaneReconciler {
         }
         let client = inspection.client()?;
         let fresh =
-            workload::read(client, &*self.actor.pods, &observed.node_identities(), &inspection.access, false).await;
+            workload::read(client, &*self.actor.pods, &observed.node_identities(), &inspection.access, None).await;
         let facts = Facts { etcd: fresh?.etcd, ..report.facts.clone() };
         let removal = match decide::members::next_deletion_step(&facts) {
             Ok(Step::RemovePreTerminateHook { machine: next, removal: None }) if next == machine => return Ok(false),

@@ -87,7 +87,8 @@ impl Actor {
             self.record_applied(live.uid, body);
             return Ok(());
         }
-        if let Some(fields) = managed_fields::transfer_metadata(&live) {
+        if let Some(fields) = managed_fields::transfer_metadata(&live).or_else(|| managed_fields::rebuild(&live, body))
+        {
             let write = self.external_objects.replace_managed_fields(reference, &desired.namespace, &live, &fields);
             live = fault::around("hand-over-metadata", write).await?;
         }

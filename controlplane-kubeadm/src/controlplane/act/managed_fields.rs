@@ -49,6 +49,34 @@ pub fn transfer_metadata(object: &ObjectMeta) -> Option<Vec<ManagedFieldsEntry>>
     Some(others.chain([spec_entry, metadata_entry]).collect())
 }
 
+/// Returns managed fields in which [`METADATA_MANAGER`] alone owns the labels and annotations of `desired`, if the object
+/// has lost the entries of this provider, as in a restore. Another owner would keep a label that is removed later.
+pub fn rebuild(object: &ObjectMeta, desired: &Value) -> Option<Vec<ManagedFieldsEntry>> {
+    if [METADATA_MANAGER, FIELD_MANAGER].iter().any(|manager| applied_by(object, manager).is_some()) {
+        return None;
+    }
+    let (mut entries, mut owned) = (object.managed_fields.clone().unwrap_or_default(), json!({}));
+    for field in MUTABLE_METADATA {
+        let names = desired["metadata"][field_name(field)?].as_object().into_iter().flat_map(Map::keys);
+        let keys: Map<_, _> = names.map(|name| (format!("f:{name}"), json!({}))).collect();
+        for fields in entries.iter_mut().filter_map(|entry| entry.fields_v1.as_mut()) {
+            if let Some(Value::Object(others)) = fields.0.pointer_mut(&format!("/f:metadata/{field}")) {
+                others.retain(|key, _| !keys.contains_key(key));
+            }
+        }
+        owned[field] = keys.into();
+    }
+    entries.push(ManagedFieldsEntry {
+        api_version: desired["apiVersion"].as_str().map(str::to_owned),
+        fields_type: Some("FieldsV1".to_owned()),
+        fields_v1: Some(FieldsV1(json!({"f:metadata": owned}))),
+        manager: Some(METADATA_MANAGER.to_owned()),
+        operation: Some("Apply".to_owned()),
+        ..ManagedFieldsEntry::default()
+    });
+    Some(entries)
+}
+
 /// Whether this provider owns no labels or annotations on the object beyond those of `desired`, so that none has to be
 /// removed. `desired` is an object with `metadata`.
 pub fn owns_only(object: &ObjectMeta, desired: &Value) -> bool {
@@ -144,5 +172,17 @@ mod tests {
         let after = object(transfer_metadata(&object(vec![created_in_one_write()])).unwrap());
         assert!(owns_only(&after, &desired));
         assert!(!owns_only(&after, &json!({"metadata": {"annotations": {"note": ""}}})));
+    }
+
+    #[test]
+    fn takes_labels_back_after_managed_fields_were_lost() {
+        let fields = json!({"f:metadata": {"f:labels": {"f:team": {}, "f:other": {}}}});
+        let restored = json!({"managedFields": [{"manager": "restore", "operation": "Update", "fieldsV1": fields}]});
+        let mut object: ObjectMeta = serde_json::from_value(restored).unwrap();
+        let desired = json!({"apiVersion": "a/v1", "metadata": {"labels": {"team": "a"}}});
+        object.managed_fields = rebuild(&object, &desired);
+        let labels = |index: usize| json!(object.managed_fields)[index]["fieldsV1"]["f:metadata"]["f:labels"].clone();
+        assert_eq!([labels(0), labels(1)], [json!({"f:other": {}}), json!({"f:team": {}})]);
+        assert!(owns_only(&object, &desired) && rebuild(&object, &desired).is_none());
     }
 }

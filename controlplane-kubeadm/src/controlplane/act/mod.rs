@@ -12,11 +12,14 @@ mod managed_fields;
 pub(super) mod secrets;
 mod status;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use cluster_api::v1beta2::{ContractReference, Machine};
+use cluster_api::{
+    labels::{CLUSTER_NAME, CONTROL_PLANE},
+    v1beta2::{ContractReference, Machine},
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::ResourceExt;
+use kube::{ResourceExt, api::ListParams};
 use kubeadm::api::v1beta2 as bootstrap;
 use manager::{
     ErrorCategory, ObjectKey, Outcome, ReconcileError, WritableResource, Writer,
@@ -145,6 +148,32 @@ impl Actor {
         Ok(())
     }
 
+    /// Lists the control plane Machines of the cluster from the API server.
+    pub(super) async fn live_machines(&self, observed: &ManagementState) -> Result<Vec<Arc<Machine>>, ReconcileError> {
+        let selector = format!("{CLUSTER_NAME}={},{CONTROL_PLANE}", observed.cluster.name_any());
+        let listed = self
+            .writer
+            .api::<Machine>(&observed.desired.namespace)
+            .list(&ListParams::default().labels(&selector))
+            .await?;
+        Ok(listed.into_iter().map(Arc::new).collect())
+    }
+
+    /// Fails if Machines were created or deleted that the cache does not show. After a silent watch, a step could remove
+    /// the etcd member of a new Machine, or add one Machine too many.
+    async fn confirm_machines(&self, observed: &ManagementState) -> Result<(), ReconcileError> {
+        let states = |machines: &[Arc<Machine>]| {
+            let labelled = machines
+                .iter()
+                .filter(|machine| machine.is_control_plane() && machine.labels().contains_key(CLUSTER_NAME));
+            labelled.map(|machine| (machine.name_any(), machine.is_deleting())).collect::<BTreeSet<_>>()
+        };
+        if states(&self.live_machines(observed).await?) == states(&observed.machines) {
+            return Ok(());
+        }
+        Err(ReconcileError::new(ErrorCategory::Conflict, "the cache does not have the current Machines yet"))
+    }
+
     /// Deletes all Machines of a control plane that is being deleted.
     pub async fn delete_machines(&self, machines: &[Arc<Machine>]) -> Result<(), ReconcileError> {
         for machine in machines.iter().filter(|machine| !machine.is_deleting()) {
@@ -196,6 +225,7 @@ impl ControlPlaneReconciler {
             }
         };
         if *step != Step::Maintain {
+            self.actor.confirm_machines(observed).await?;
             tracing::info!(?step, "Performing a step.");
         }
         match step {

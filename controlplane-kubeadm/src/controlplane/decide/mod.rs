@@ -235,6 +235,11 @@ fn initialize(facts: &Facts) -> Result<Step, Wait> {
             ..PreflightCheckResults::default()
         }));
     }
+    // A new cluster has the address and the authority of the previous one, but starts with lower resource versions. Core
+    // would resume its watch of Nodes, and never see the new one.
+    if facts.is_core_connected {
+        return Err(Wait::Preflight(PreflightCheckResults { earlier_connection: true, ..Default::default() }));
+    }
     Ok(Step::Create { init: true, failure_domain: selection::failure_domain_for_new_machine(facts), rollout: false })
 }
 

@@ -18,6 +18,8 @@ pub struct PreflightCheckResults {
     pub pending_version: Option<String>,
     /// A certificate Secret is missing or could not be read.
     pub certificates_missing: bool,
+    /// Core Cluster API is still connected to the API server of a deleted Machine.
+    pub earlier_connection: bool,
     /// A Machine is being deleted.
     pub machine_deleting: bool,
     /// A static pod is unhealthy.
@@ -49,6 +51,7 @@ impl PreflightCheckResults {
         }
         let causes = [
             (self.machine_deleting, "* waiting for a control plane Machine to complete deletion"),
+            (self.earlier_connection, "* waiting for Cluster API to disconnect from the previous API server"),
             (self.certificates_missing, "* waiting for cluster certificates to become available"),
             (self.components_unhealthy, "* waiting for control plane components to become healthy"),
             (self.etcd_unhealthy, "* waiting for etcd cluster to become healthy"),
@@ -79,8 +82,13 @@ pub fn scale_up(facts: &Facts) -> PreflightCheckResults {
 pub fn scale_down(facts: &Facts, leaving: &MachineFact) -> PreflightCheckResults {
     let blocked = check(facts, false, Some(&leaving.name));
     // A Machine that never became a Node runs no component. Its removal must not wait for another Machine like it.
-    let carries_nothing =
-        members::failed_to_join(facts, leaving) && has_healthy_components_after(facts, Change::Remove(&leaving.name));
+    // Nor must that of an outdated Machine whose components have failed, as long as etcd keeps its quorum.
+    let keeps_quorum = |node: &String| !facts.managed_etcd() || has_etcd_quorum_after(facts, Change::Remove(node));
+    let is_broken = !leaving.is_up_to_date()
+        && members::is_broken(facts, leaving)
+        && leaving.node.as_ref().is_some_and(keeps_quorum);
+    let carries_nothing = (members::failed_to_join(facts, leaving) || is_broken)
+        && has_healthy_components_after(facts, Change::Remove(&leaving.name));
     if carries_nothing { blocked.without_health() } else { blocked }
 }
 

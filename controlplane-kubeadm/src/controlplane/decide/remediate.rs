@@ -15,6 +15,7 @@ use super::{
     },
     Decision, LeadershipTransfer, Step, members, plan_leadership_transfer, preflight,
     projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
+    upgrade,
 };
 
 /// Returns the deletion of the most broken Machine that may be deleted now, and sets the reason on the others. `None`
@@ -98,6 +99,12 @@ fn check_remediation(facts: &Facts, broken: &MachineFact) -> Result<Permitted, C
     let refused = |message: &str| Err(owner_remediated(reason::CANNOT_BE_REMEDIATED, message));
     if let Some(version) = &facts.pending_version {
         return deferred(&format!("Waiting for a version upgrade to {version} to be propagated"));
+    }
+    // The replacement could not be created.
+    if let Some(refusal) =
+        upgrade::etcd_upgrade_refusal(facts).filter(|_| facts.machines.iter().any(|it| !it.is_up_to_date()))
+    {
+        return deferred(&refusal);
     }
     let retry_count = next_retry_count(facts, broken)?;
     let record = RemediationData { machine: broken.name.clone(), timestamp: facts.now, retry_count };

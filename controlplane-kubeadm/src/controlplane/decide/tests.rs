@@ -72,8 +72,9 @@ pub(in crate::controlplane) fn settled(count: usize) -> Facts {
         replicas: count,
         max_surge: 1,
         local_kubelet_mode: true,
-        installs_etcd_3_6: false,
+        etcd_target: super::super::facts::EtcdTarget::default(),
         initialized: true,
+        is_core_connected: false,
         certificates_available: true,
         pending_version: None,
         failure_domains: Vec::new(),
@@ -427,12 +428,21 @@ fn unhealthy(machine: &mut MachineFact) {
 }
 
 #[test]
+fn initializes_again_only_after_core_has_disconnected() {
+    let mut facts = Facts { replicas: 1, is_core_connected: true, ..settled(0) };
+    assert!(blocked(&facts).earlier_connection);
+    facts.is_core_connected = false;
+    assert!(matches!(next(&facts).next, Ok(Step::Create { init: true, .. })));
+}
+
+#[test]
 fn deletes_the_control_plane_after_its_workers() {
     use delete::{DeletionStep, next};
-    assert_eq!(next(0, &["w".to_owned()], &[]), DeletionStep::Completed);
-    assert!(matches!(next(3, &["w".to_owned()], &[]), DeletionStep::WaitingForWorkers { .. }));
-    assert!(matches!(next(3, &[], &["p".to_owned()]), DeletionStep::WaitingForWorkers { .. }));
-    assert_eq!(next(3, &[], &[]), DeletionStep::DeleteMachines);
+    assert_eq!(next(0, true, &["w".to_owned()], &[]), DeletionStep::Completed);
+    assert!(matches!(next(3, false, &["w".to_owned()], &[]), DeletionStep::WaitingForWorkers { .. }));
+    assert!(matches!(next(3, false, &[], &["p".to_owned()]), DeletionStep::WaitingForWorkers { .. }));
+    assert_eq!(next(3, false, &[], &[]), DeletionStep::DeleteMachines);
+    assert_eq!(next(3, true, &[], &[]), DeletionStep::WaitingForCluster);
 }
 
 /// Actual state of a Machine and its etcd member, from which the member list and the conditions are derived.

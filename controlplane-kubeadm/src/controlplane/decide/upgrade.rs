@@ -1,39 +1,98 @@
-//! Refuses upgrades that would add members with etcd 3.6 to an etcd cluster that cannot be upgraded safely.
+//! Checks etcd's rules for the step from the release of its members to that of new Machines.
 
 use cluster_api::version::Version;
 
-use super::super::{desired_state::DesiredState, facts::Facts};
-use crate::{etcd::ETCD_3_6, workload::EtcdState};
+use super::super::{
+    desired_state::DesiredState,
+    facts::{EtcdTarget, Facts},
+};
+use crate::etcd::{EtcdMember, Minor};
 
-/// The first release of etcd 3.5 that stores the promotion of a learner where etcd 3.6 reads it (etcd-io/etcd#19557). A
-/// member that an older release promoted may become a learner again in 3.6, and then etcd does not start.
-const FIRST_SAFE_RELEASE: (u64, u64, u64) = (3, 5, 20);
+/// The minor release of etcd that kubeadm installs, from a minor version of Kubernetes on.
+const INSTALLED: [(u64, Minor); 3] = [(37, (3, 7)), (34, (3, 6)), (22, (3, 5))];
 
-/// Whether new Machines run etcd 3.6 or later. kubeadm installs it from Kubernetes 1.34 on, unless the spec sets
-/// another version.
-pub fn installs_etcd_3_6(desired: &DesiredState) -> bool {
-    let local = desired.cluster_configuration().and_then(|cluster| cluster.etcd.as_ref()?.local.as_ref());
-    let named = local.and_then(|local| local.image_tag.parse::<Version>().ok());
-    match named {
-        Some(release) => release.numbers() >= ETCD_3_6,
-        None => desired.parsed_version().is_some_and(|version| version.is_at_least(1, 34)),
-    }
+/// The oldest release from which etcd can be upgraded to a minor release.
+struct Requirement {
+    target: Minor,
+    oldest: (u64, u64, u64),
+    /// Release to recommend before the upgrade.
+    recommended: &'static str,
+    /// Whether an older release is refused. Otherwise it is only reported.
+    is_enforced: bool,
 }
 
-/// Returns why etcd cannot be upgraded to 3.6, and the remedy. `None` once a member runs 3.6: from then on, the upgrade
-/// has to be completed.
+const REQUIREMENTS: [Requirement; 2] = [
+    // Older releases store the promotion of a learner where etcd 3.6 does not read it (etcd-io/etcd#19557). The member
+    // may become a learner again, and then etcd does not start.
+    Requirement { target: (3, 6), oldest: (3, 5, 20), recommended: "3.5.26", is_enforced: true },
+    // etcd's upgrade guide requires this release, but kubeadm 1.36 installs an older one, so that a refusal would stop
+    // every upgrade with its defaults.
+    Requirement { target: (3, 7), oldest: (3, 6, 11), recommended: "3.6.11", is_enforced: false },
+];
+
+const LOCAL: &str = "spec.kubeadmConfigSpec.clusterConfiguration.etcd.local";
+
+/// Returns the etcd that new Machines run: the one that kubeadm installs, unless the spec sets another release.
+pub fn etcd_target(desired: &DesiredState) -> EtcdTarget {
+    let local = desired.cluster_configuration().and_then(|cluster| cluster.etcd.as_ref()?.local.as_ref());
+    let minor =
+        match local.map(|local| local.image_tag.as_str()).filter(|tag| !tag.is_empty()).map(str::parse::<Version>) {
+            Some(Ok(release)) => Some(release.minor()),
+            _ => desired.parsed_version().and_then(|version| {
+                INSTALLED.iter().find(|(kubernetes, _)| version.is_at_least(1, *kubernetes)).map(|(_, etcd)| *etcd)
+            }),
+        };
+    let mut flags = local.into_iter().flat_map(|local| &local.extra_args).map(|argument| &argument.name);
+    let removed_flag = flags.find(|name| minor >= Some((3, 7)) && name.starts_with("experimental-")).cloned();
+    EtcdTarget { minor, removed_flag }
+}
+
+/// Returns why new Machines cannot join etcd, and the remedy.
 pub fn etcd_upgrade_refusal(facts: &Facts) -> Option<String> {
-    let EtcdState::Known(view) = &facts.etcd else { return None };
-    if !facts.installs_etcd_3_6 || view.runs_3_6() {
-        return None;
+    if let Some(flag) = facts.etcd_target.removed_flag.as_ref().filter(|_| facts.managed_etcd()) {
+        return Some(format!(
+            "etcd 3.7 and later do not start with the flag {flag}: replace it in {LOCAL}.extraArgs with its stable name or \
+             a feature gate"
+        ));
     }
-    let members = view.members.iter().filter_map(|member| Some((member.parsed_version()?, member)));
-    let (_, oldest) =
-        members.min_by_key(|(release, _)| *release).filter(|(release, _)| *release < FIRST_SAFE_RELEASE)?;
+    let (target, release, oldest) = pending_upgrade(facts)?;
+    if target > (release.0, release.1 + 1) {
+        return Some(format!(
+            "etcd {} on Node {} cannot skip a minor release to {}.{}: set {LOCAL}.imageTag to the latest {}.{} release, and \
+             remove it after that rollout",
+            oldest.version,
+            oldest.name,
+            target.0,
+            target.1,
+            release.0,
+            release.1 + 1
+        ));
+    }
+    unmet_requirement(facts, true)
+}
+
+/// Returns a requirement of etcd that the upgrade does not meet, although it continues.
+pub fn etcd_upgrade_warning(facts: &Facts) -> Option<String> {
+    unmet_requirement(facts, false)
+}
+
+fn unmet_requirement(facts: &Facts, is_enforced: bool) -> Option<String> {
+    let (target, release, oldest) = pending_upgrade(facts)?;
+    let is_unmet =
+        |rule: &&Requirement| rule.target == target && release < rule.oldest && rule.is_enforced == is_enforced;
+    let recommended = REQUIREMENTS.iter().find(is_unmet)?.recommended;
     Some(format!(
-        "etcd {} on Node {} cannot be upgraded safely to etcd 3.6, which Kubernetes v1.34 and later install: set \
-         spec.kubeadmConfigSpec.clusterConfiguration.etcd.local.imageTag to release 3.5.26 or a later 3.5 release, and \
-         remove it after that rollout",
-        oldest.version, oldest.name
+        "etcd {} on Node {} cannot be upgraded safely to etcd {}.{}: set {LOCAL}.imageTag to release {recommended} or a later \
+         {}.{} release, and remove it after that rollout",
+        oldest.version, oldest.name, target.0, target.1, release.0, release.1
     ))
+}
+
+/// Returns the target of an upgrade that has not begun, and the oldest member with its release. Once a member runs the
+/// target, the upgrade has to be completed.
+fn pending_upgrade(facts: &Facts) -> Option<(Minor, (u64, u64, u64), &EtcdMember)> {
+    let (view, target) = (facts.etcd.view()?, facts.etcd_target.minor?);
+    let members = view.members.iter().filter_map(|member| Some((member.parsed_version()?, member)));
+    let (release, oldest) = members.min_by_key(|(release, _)| *release).filter(|_| !view.runs(target))?;
+    Some((target, release, oldest))
 }

@@ -19,7 +19,7 @@ use kubeadm::api::v1beta2::KubeadmConfig;
 use manager::{ErrorCategory, Informer, ObjectKey, ReconcileError};
 
 use super::{
-    decide::upgrade::installs_etcd_3_6,
+    decide::upgrade::etcd_target,
     desired_state::DesiredState,
     facts::{Facts, MachineFact, NodeFact, RemediationData},
     health::{self, CheckedMachine},
@@ -255,6 +255,14 @@ impl ManagementState {
         (!is_propagated && !topology.version.is_empty()).then(|| pending.clone())
     }
 
+    /// Core disconnects after five failed probes, which take up to 75 s. It reports a failure after 50 s at the earliest.
+    fn is_core_connected(&self) -> bool {
+        cluster_api::conditions::get(self.cluster.conditions(), "RemoteConnectionProbe").is_some_and(|probe| {
+            let is_recent = self.now.duration_since(probe.last_transition_time.0).as_secs() < 30;
+            probe.status == "True" || (is_recent && probe.message.contains("last succeeded"))
+        })
+    }
+
     /// Builds the input of the decisions. While the workload cluster cannot be read, `workload` is the reason.
     pub fn facts(&self, workload: Result<&WorkloadState, &str>, state: ClusterReadiness, tie_breaker: u64) -> Facts {
         let managed = self.desired.has_managed_etcd();
@@ -276,8 +284,9 @@ impl ManagementState {
             replicas: usize::try_from(self.desired.replicas.unwrap_or(1)).unwrap_or(0),
             max_surge: self.desired.max_surge,
             local_kubelet_mode: self.desired.parsed_version().is_none_or(|version| version.is_at_least(1, 31)),
-            installs_etcd_3_6: installs_etcd_3_6(&self.desired),
+            etcd_target: etcd_target(&self.desired),
             initialized: state.initialized,
+            is_core_connected: self.is_core_connected(),
             certificates_available: state.certificates_available,
             pending_version: self.pending_version(),
             failure_domains: domains.map(|domain| domain.name.clone()).collect(),

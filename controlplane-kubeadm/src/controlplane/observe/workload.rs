@@ -12,7 +12,7 @@ use manager::{
 use super::{
     super::{
         ControlPlaneReconciler,
-        decide::upgrade::installs_etcd_3_6,
+        decide::upgrade::etcd_target,
         health::{self, HealthConditions, InspectionFailure},
         names::{condition, machine, reason},
     },
@@ -89,7 +89,9 @@ impl ControlPlaneReconciler {
             && !inspection.initialized
         {
             // Errors are expected before the first `kubeadm init` completes.
-            inspection.initialized = workload::is_initialized(client).await.unwrap_or(false);
+            inspection.initialized = workload::is_initialized(client).await.unwrap_or(false)
+                // This cannot be undone, and the only Machine may have been deleted while it was read.
+                && may_be_initialized(&self.actor.live_machines(observed).await?);
         }
         if !inspection.initialized {
             inspection.health = health::unknown(&checked_machines, managed, &not_initialized());
@@ -120,8 +122,9 @@ impl ControlPlaneReconciler {
     ) -> Result<WorkloadState, String> {
         self.watcher.watch(key, client);
         let is_outdated = |reasons: &Vec<String>| !reasons.is_empty();
-        let all_versions = installs_etcd_3_6(&observed.desired) && observed.rollout_reasons.values().any(is_outdated);
-        let read = workload::read(client, &*self.actor.pods, &observed.node_identities(), access, all_versions).await;
+        let upgrade =
+            etcd_target(&observed.desired).minor.filter(|_| observed.rollout_reasons.values().any(is_outdated));
+        let read = workload::read(client, &*self.actor.pods, &observed.node_identities(), access, upgrade).await;
         read.map_err(|error| {
             self.workload.report_unreachable(&ObjectKey::of(&*observed.cluster), &error.to_string());
             self.watcher.stop(key);

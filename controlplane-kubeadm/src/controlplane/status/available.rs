@@ -1,7 +1,7 @@
 //! The condition `Available`: whether the API of the workload cluster can be used. That takes a quorum of healthy etcd
-//! members, one Machine with healthy components, and the cluster's certificates.
+//! members, one ready Machine with healthy components, and the cluster's certificates.
 
-use cluster_api::conditions::{ConditionUpdate, Status};
+use cluster_api::conditions::{self, ConditionUpdate, Status};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
@@ -50,7 +50,8 @@ pub(super) fn evaluate(inputs: &StatusInputs<'_>) -> ConditionUpdate {
     let etcd = facts.managed_etcd().then(|| etcd(facts));
     let certificates = inputs.certificates.status == Status::True;
     let has_quorum = etcd.as_ref().is_none_or(|etcd| etcd.healthy >= etcd.quorum());
-    let available = inputs.deletion.is_none() && has_quorum && components.healthy > 0 && certificates;
+    let is_ready = facts.machines.iter().any(is_ready);
+    let available = inputs.deletion.is_none() && has_quorum && components.healthy > 0 && is_ready && certificates;
     let mut lines = Vec::new();
     if available {
         lines.extend(components.line());
@@ -68,8 +69,18 @@ pub(super) fn evaluate(inputs: &StatusInputs<'_>) -> ConditionUpdate {
     }
     if components.healthy == 0 {
         lines.push("* There are no Machines with healthy control plane components, at least 1 required".to_owned());
+    } else if !is_ready {
+        lines.push("* There are no ready Machines, at least 1 required".to_owned());
     }
     not(lines.join("\n"))
+}
+
+/// Whether core Cluster API finds no fault with a Machine. A missing network plugin does not count, because users install
+/// it when the control plane is available.
+fn is_ready(machine: &MachineFact) -> bool {
+    let get = |type_: &str| conditions::get(&machine.conditions, type_);
+    get("Ready").is_none_or(|ready| ready.status == "True")
+        || get("NodeReady").is_some_and(|node| node.message.contains("NetworkPluginNotReady"))
 }
 
 #[derive(Default)]

@@ -71,7 +71,23 @@ pub fn conditions(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
     if let Some(failure) = &inputs.failure {
         report_failure(&mut updates, failure);
     }
+    updates.extend(reconciling(inputs, &updates));
     updates
+}
+
+/// Returns the condition by which kstatus knows that the control plane does not have its desired state yet.
+fn reconciling(inputs: &StatusInputs<'_>, updates: &[ConditionUpdate]) -> Option<ConditionUpdate> {
+    let is_true = |type_: &&str| updates.iter().any(|update| update.type_ == *type_ && update.status == Status::True);
+    let facts = inputs.facts;
+    let is_incomplete =
+        |machine: &MachineFact| machine.deleting.is_some() || !machine.has_healthy_pods(facts.managed_etcd());
+    let cause = [condition::ROLLING_OUT, condition::SCALING_UP, condition::SCALING_DOWN]
+        .into_iter()
+        .find(is_true)
+        .or_else(|| facts.machines.iter().any(|machine| !machine.is_up_to_date()).then_some(condition::ROLLING_OUT))
+        .or_else(|| (!is_true(&condition::AVAILABLE)).then_some(condition::AVAILABLE))
+        .or_else(|| facts.machines.iter().any(is_incomplete).then_some(condition::COMPONENTS))?;
+    Some(ConditionUpdate::new(condition::RECONCILING, true, "Progressing", format!("See the condition {cause}")))
 }
 
 /// Adds the failure to the condition of the operation in progress, or else to `Available`.

@@ -52,8 +52,9 @@ fn facts(healthy: &[bool]) -> Facts {
         replicas: machines.len(),
         max_surge: 1,
         local_kubelet_mode: true,
-        installs_etcd_3_6: false,
+        etcd_target: crate::controlplane::facts::EtcdTarget::default(),
         initialized: true,
+        is_core_connected: false,
         certificates_available: true,
         pending_version: None,
         failure_domains: Vec::new(),
@@ -94,6 +95,18 @@ fn reports_a_stable_control_plane_as_available() {
         evaluated.values().filter(|update| update.status == Status::True).map(|update| update.type_.as_str()).collect();
     assert_eq!(holds, ["Available", "CertificatesAvailable", "Initialized", "MachinesReady", "MachinesUpToDate"]);
     assert!(evaluated.values().all(|update| update.message.is_empty() && !update.reason.is_empty()));
+}
+
+#[test]
+fn requires_a_ready_machine_for_available() {
+    for (node, expected) in [("Waiting for a Node", Status::False), ("reason:NetworkPluginNotReady", Status::True)] {
+        let mut facts = facts(&[true]);
+        let not_ready = ["Ready", "NodeReady"].map(|type_| ConditionUpdate::new(type_, false, "NotReady", node));
+        let conditions = &mut facts.machines[0].conditions;
+        conditions.retain(|condition| condition.type_ != "Ready");
+        conditions.extend(update_conditions(&[], not_ready.into(), None, now()));
+        assert_eq!(evaluated(&facts, |_| ())["Available"].status, expected, "{node}");
+    }
 }
 
 #[test]

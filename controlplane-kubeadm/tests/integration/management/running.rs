@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use cluster_api::labels::CERTIFICATES_EXPIRY;
-use controlplane_kubeadm::controlplane::names::{
-    CLEANUP_HOOK, MACHINE_FINALIZER, NEXT_MACHINE, REMEDIATION_FOR, REMEDIATION_IN_PROGRESS,
-};
+use controlplane_kubeadm::controlplane::names::{CLEANUP_HOOK, NEXT_MACHINE, REMEDIATION_FOR, REMEDIATION_IN_PROGRESS};
 use rstest::rstest;
 use serde_json::json;
 use tokio::time::sleep;
@@ -87,7 +85,7 @@ async fn keeps_a_deleted_machine_that_just_joined_until_its_etcd_member_is_remov
     let world = started(3);
     world.run_machines(2).await;
     let joining = world.new_machine().await;
-    world.patch(MACHINES, &joining, "", json!({"metadata": {"finalizers": [MACHINE_FINALIZER]}}));
+    world.patch(MACHINES, &joining, "", json!({"metadata": {"finalizers": [cluster_api::labels::MACHINE_FINALIZER]}}));
     world.delete(MACHINES, &joining);
     sleep(Duration::from_secs(10)).await;
     {

@@ -6,6 +6,7 @@
 //! | `PUT /vms/{vm}/guest` | changes faults: `partitioned`, `slowDisk`, `clockSkewMs`, `etcdNoSpace`, `etcdCorrupt` |
 //! | `POST /vms/{vm}/crash` | the guest crashes, and VRM reports a stopped VM |
 //! | `POST /vms/{vm}/reboot` | the guest reboots, which VRM does not notice |
+//! | `PUT /held-boots` | guests with these host names wait before kubeadm; the others continue |
 //! | `GET /guest-clusters` | ID, hash of the CA, whether an API server responds, running VMs, etcd members |
 //! | `PUT /guest-clusters/{id}/guest` | the same for all VMs, including stopped ones and those that join later |
 //! | `POST /guest-clusters/{id}/crash`, `POST …/reboot` | the same for all running VMs |
@@ -29,6 +30,7 @@ pub(super) fn routes() -> Router<Arc<Engine>> {
         .route("/vms/{vm}/guest", get(faults).put(patch_faults))
         .route("/vms/{vm}/crash", disrupt(Disruption::Crash))
         .route("/vms/{vm}/reboot", disrupt(Disruption::Reboot))
+        .route("/held-boots", put(hold_boots))
         .route("/guest-clusters", get(async |State(engine): App| Json(json!(engine.fault_injection().clusters()))))
         .route("/guest-clusters/{id}/guest", put(patch_cluster_faults))
         .route("/guest-clusters/{id}/crash", disrupt_cluster(Disruption::Crash))
@@ -55,6 +57,13 @@ async fn patch_faults(State(engine): App, Path(vm): Path<String>, bytes: Bytes) 
 async fn patch_cluster_faults(State(engine): App, Path(id): Path<String>, bytes: Bytes) -> Answer {
     let faults = engine.fault_injection().patch_cluster_faults(&id, body(&bytes)?)?;
     Ok(Json(json!(faults.ok_or_else(|| not_found(&id))?)))
+}
+
+async fn hold_boots(State(engine): App, bytes: Bytes) -> Answer {
+    engine.fault_injection().hold_boots(serde_json::from_slice(&bytes).map_err(|error| {
+        ControlError(format!("the body must be a list of host names, such as [\"cp-1\", \"worker-*\"]: {error}"))
+    })?)?;
+    Ok(Json(json!({})))
 }
 
 fn disrupt(disruption: Disruption) -> MethodRouter<Arc<Engine>> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::{Clock, DeleteParams, State};
+use super::{Clock, DeleteParams, Propagation, State};
 use crate::{
     object,
     registry::ResourceId,
@@ -20,7 +20,11 @@ impl State {
         if let Some(new) = change.new.as_deref() {
             let owners_changed = old.is_none_or(|old| !object::owners(old).eq(object::owners(new)));
             let is_ending_namespace = id.0 == self.namespaces() && object::is_deleting(new);
-            if is_ending_namespace || owners_changed && object::owners(new).next().is_some() {
+            let waits = Propagation::of(new) != Propagation::Background;
+            if waits {
+                affected.extend(self.store.dependents(object::uid(new).unwrap_or_default()).cloned());
+            }
+            if is_ending_namespace || waits || owners_changed && object::owners(new).next().is_some() {
                 affected.push(id.clone());
             }
         } else if let Some(old) = old {
@@ -31,6 +35,14 @@ impl State {
                 affected.push((self.namespaces(), key("", namespace)));
             }
         }
+        // Owners may wait for this dependent.
+        let owners = old
+            .into_iter()
+            .flat_map(|old| object::owners(old))
+            .filter_map(|owner| self.store.find_uid(owner["uid"].as_str()?));
+        let waits =
+            |id: &&ObjectId| self.store.get(id).is_some_and(|owner| Propagation::of(owner) != Propagation::Background);
+        affected.extend(owners.filter(waits).cloned());
         for id in affected {
             if !self.garbage.contains(&id) {
                 self.garbage.push_back(id);
@@ -47,32 +59,70 @@ impl State {
     pub(super) fn collect_one(&mut self, clock: &Clock) -> bool {
         let Some(id) = self.garbage.pop_front() else { return false };
         let Some(object) = self.store.get(&id).cloned() else { return true };
-        if !object::is_deleting(&object) {
-            self.collect(&id, &object, clock);
-        } else if id.0 == self.namespaces() {
+        if id.0 == self.namespaces() && object::is_deleting(&object) {
             self.empty_namespace(&id, &object, clock);
+        } else if !self.collect(&id, &object, clock) {
+            self.release(&id, &object);
         }
         true
     }
 
-    /// Deletes an object without existing owners, or removes references to deleted owners.
-    fn collect(&mut self, id: &ObjectId, object: &Stored, clock: &Clock) {
-        let exists = |owner: &Value| {
-            let uid = owner["uid"].as_str().unwrap_or_default();
+    /// Deletes an object whose owners are deleted or wait for that, or removes references to such owners. Returns whether
+    /// it has changed the object.
+    fn collect(&mut self, id: &ObjectId, object: &Stored, clock: &Clock) -> bool {
+        let policy = |owner: &Value| {
+            let owner = self.store.get(self.store.find_uid(owner["uid"].as_str()?)?)?;
             // Owners must be cluster-scoped or in the same namespace.
-            self.store.find_uid(uid).and_then(|id| self.store.get(id)).is_some_and(|owner| {
-                let namespace = object::namespace(owner);
-                namespace.is_empty() || namespace == object::namespace(object)
-            })
+            let namespace = object::namespace(owner);
+            (namespace.is_empty() || namespace == object::namespace(object)).then(|| Propagation::of(owner))
         };
-        let (existing, deleted): (Vec<Value>, Vec<Value>) = object::owners(object).cloned().partition(exists);
-        if existing.is_empty() && !deleted.is_empty() {
-            self.delete_found(id, object, clock);
-        } else if !deleted.is_empty() {
-            let mut kept = object.fields().as_ref().clone();
-            object::set_meta(&mut kept, "ownerReferences", json!(existing));
-            self.commit(id, Some((kept, Arc::clone(object.managers()))));
+        let policies: Vec<_> = object::owners(object).map(policy).collect();
+        let is_orphaned = policies.contains(&Some(Propagation::Orphan));
+        let remains = |policy: Option<Propagation>| match policy {
+            _ if is_orphaned || object::is_deleting(object) => policy != Some(Propagation::Orphan),
+            policy => policy == Some(Propagation::Background),
+        };
+        let kept: Vec<_> = object::owners(object)
+            .zip(&policies)
+            .filter(|(_, policy)| remains(**policy))
+            .map(|(owner, _)| owner)
+            .collect();
+        if kept.len() == policies.len() {
+            return false;
         }
+        if kept.is_empty() && !is_orphaned {
+            let has_dependents = self.store.dependents(object::uid(object).unwrap_or_default()).next().is_some();
+            let is_awaited = policies.contains(&Some(Propagation::Foreground)) && has_dependents;
+            let propagation = if is_awaited { Propagation::Foreground } else { Propagation::Background };
+            let _ =
+                self.delete(id, object::name(object), &DeleteParams { propagation, ..DeleteParams::default() }, clock);
+        } else {
+            let mut changed = object.fields().as_ref().clone();
+            object::set_meta(&mut changed, "ownerReferences", json!(kept));
+            self.commit(id, Some((changed, Arc::clone(object.managers()))));
+        }
+        true
+    }
+
+    /// Removes the finalizer of the garbage collector from an object when no dependent blocks it.
+    fn release(&mut self, id: &ObjectId, object: &Stored) {
+        let (policy, uid) = (Propagation::of(object), object::uid(object).unwrap_or_default());
+        let Some(finalizer) = policy.finalizer() else { return };
+        let blocks = |owner: &Value| {
+            owner["uid"] == uid && (policy == Propagation::Orphan || owner["blockOwnerDeletion"] == true)
+        };
+        if self
+            .store
+            .dependents(uid)
+            .filter_map(|id| self.store.get(id))
+            .any(|dependent| object::owners(dependent).any(blocks))
+        {
+            return;
+        }
+        let others: Vec<_> = object::finalizers(object).into_iter().filter(|name| *name != finalizer).collect();
+        let mut changed = object.fields().as_ref().clone();
+        object::set_meta(&mut changed, "finalizers", json!(others));
+        self.commit(id, (!others.is_empty()).then(|| (changed, Arc::clone(object.managers()))));
     }
 
     fn delete_found(&mut self, id: &ObjectId, object: &Value, clock: &Clock) {

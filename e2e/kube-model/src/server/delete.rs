@@ -5,7 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Status, StatusDetails};
 use serde_json::{Value, json};
 
-use super::{Clock, EVICTION, Server, State, Target};
+use super::{Clock, Server, State, Target};
 use crate::{
     errors::{ApiError, Qualified},
     object,
@@ -18,7 +18,40 @@ use crate::{
 /// Namespaces that cannot be deleted (`NamespaceLifecycle`).
 const PROTECTED_NAMESPACES: [&str; 3] = ["default", "kube-system", "kube-public"];
 
-/// Parameters of a deletion. Dependents are deleted afterwards (`propagationPolicy` `Background`).
+/// What happens to the dependents of a deleted object.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Propagation {
+    /// They are deleted after it.
+    #[default]
+    Background,
+    /// They are deleted before it.
+    Foreground,
+    /// They lose their reference to it.
+    Orphan,
+}
+
+impl Propagation {
+    /// Returns the finalizer with which an object waits for the garbage collector.
+    pub(super) fn finalizer(self) -> Option<&'static str> {
+        match self {
+            Self::Background => None,
+            Self::Foreground => Some("foregroundDeletion"),
+            Self::Orphan => Some("orphan"),
+        }
+    }
+
+    /// Returns the policy with which an object is being deleted.
+    pub(super) fn of(object: &Value) -> Self {
+        let has = |policy: &Self| policy.finalizer().is_some_and(|name| object::finalizers(object).contains(&name));
+        [Self::Foreground, Self::Orphan]
+            .into_iter()
+            .find(has)
+            .filter(|_| object::is_deleting(object))
+            .unwrap_or_default()
+    }
+}
+
+/// Parameters of a deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteParams {
     /// UID that the object must have.
@@ -27,6 +60,8 @@ pub struct DeleteParams {
     pub resource_version: Option<String>,
     /// Grace period in seconds, for pods.
     pub grace_seconds: Option<i64>,
+    /// Policy for dependents. Requests over HTTP can only have the default.
+    pub propagation: Propagation,
 }
 
 /// Result of a deletion.
@@ -54,18 +89,6 @@ impl Server {
                 return Ok(Deleted::Gone(Box::new(success(resource, &object))));
             }
             Ok(Deleted::Object(view.show(resource, &object)))
-        })
-    }
-
-    /// Deletes a pod through its subresource, as drains do. Disruption budgets are not supported.
-    pub fn evict(&self, target: &Target, params: &DeleteParams) -> Result<Status, ApiError> {
-        if target.subresource != EVICTION {
-            return Err(ApiError::method_not_allowed());
-        }
-        self.change(|state, clock| {
-            let found = state.find(target)?;
-            state.delete(&(found.id, key(&target.namespace, &target.name)), &target.name, params, clock)?;
-            Ok(Status { status: Some("Success".into()), code: Some(201), ..Status::default() })
         })
     }
 }
@@ -102,6 +125,11 @@ impl State {
             return self.delete_namespace(id, &live, clock).map(|object| (object, false));
         }
         let mut object = live.fields().as_ref().clone();
+        if let Some(finalizer) = params.propagation.finalizer() {
+            let previous = Propagation::of(&live).finalizer();
+            let others = object::finalizers(&live).into_iter().filter(|name| Some(*name) != previous);
+            object::set_meta(&mut object, "finalizers", others.chain([finalizer]).collect());
+        }
         let is_graceful = match resource.behaviour.grace {
             Some(grace) => match start_grace(&mut object, grace(&live), params, clock) {
                 Grace::Unchanged => return Ok((live, false)),

@@ -2,6 +2,7 @@
 
 mod collect;
 mod delete;
+mod evict;
 mod read;
 mod snapshot;
 mod write;
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 pub use self::{
-    delete::{DeleteParams, Deleted},
+    delete::{DeleteParams, Deleted, Propagation},
     read::{List, ListParams},
     snapshot::Snapshot,
     write::WriteParams,

@@ -81,5 +81,5 @@ fn read_options(options: Value) -> Result<DeleteParams, ApiError> {
         return Err(ApiError::bad_request("deletions are not dry runs, and delete dependents in the background"));
     }
     let Preconditions { uid, resource_version } = options.preconditions.unwrap_or_default();
-    Ok(DeleteParams { uid, resource_version, grace_seconds: options.grace_period_seconds })
+    Ok(DeleteParams { uid, resource_version, grace_seconds: options.grace_period_seconds, ..DeleteParams::default() })
 }

@@ -9,7 +9,7 @@ use guest_platform::{
 };
 
 use super::{MemoryGuests, Power, Site};
-use crate::vm::Vm;
+use crate::{console::Console, vm::Vm};
 
 /// Applies the faults that only a running machine has.
 pub(super) fn apply(vm: &Vm, faults: GuestFaults) {
@@ -18,6 +18,17 @@ pub(super) fn apply(vm: &Vm, faults: GuestFaults) {
 }
 
 impl Site {
+    /// Waits until the boot of a host is not held.
+    pub(super) async fn wait_for_release(&self, host: &str, console: &Console) {
+        let fits = |name: &String| name.strip_suffix('*').map_or(name == host, |prefix| host.starts_with(prefix));
+        let mut held = self.held.subscribe();
+        if held.borrow().iter().any(fits) {
+            console.print("The boot is held before kubeadm.");
+        }
+        // The sender belongs to the site, so it is not closed.
+        let _ = held.wait_for(|names| !names.iter().any(fits)).await;
+    }
+
     /// Changes the faults of a machine, whether it is on or off.
     pub(super) fn patch_faults(&self, id: &str, change: GuestFaultsPatch) -> GuestFaults {
         let (faults, vm) = self.entry(id, |entry| {
@@ -48,6 +59,11 @@ impl FaultInjection for MemoryGuests {
             self.0.patch_faults(&machine, change);
         }
         Ok(Some(faults))
+    }
+
+    fn hold_boots(&self, hosts: Vec<String>) -> Result<(), GuestError> {
+        self.0.held.send_replace(hosts);
+        Ok(())
     }
 
     fn disrupt<'a>(&'a self, id: &'a str, disruption: Disruption) -> BoxFuture<'a, Result<(), GuestError>> {

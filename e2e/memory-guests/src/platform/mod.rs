@@ -52,6 +52,8 @@ struct Site {
     events: mpsc::Sender<GuestEvent>,
     machines: Mutex<HashMap<String, Entry>>,
     disks: Mutex<Disks>,
+    /// Host names of the machines whose boot is held.
+    held: watch::Sender<Vec<String>>,
 }
 
 /// A machine that was powered on at least once, or has faults.
@@ -100,6 +102,7 @@ impl MemoryGuests {
             events,
             machines: Mutex::default(),
             disks: Mutex::default(),
+            held: watch::Sender::default(),
         });
         let weak = Arc::downgrade(&site);
         site.clusters.on_join(move |machine, change| {
@@ -291,6 +294,7 @@ impl Run {
         };
         drop(medium);
         self.report_tools(&machine).await;
+        self.site.wait_for_release(&machine.hostname, &self.console).await;
         // If only kubeadm fails, the machine keeps running, as a real one does.
         match self.run_kubeadm(&files, &mut machine).await {
             Ok(()) => self.console.print(&format!("{} login:", machine.hostname)),

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use cluster_api::v1beta2::Machine;
+use k8s_openapi::api::core::v1::Namespace;
 use kube::{
     Api, ResourceExt,
     api::{DeleteParams, ListParams},
@@ -89,7 +90,7 @@ async fn create(environment: &mut Environment, shape: &Shape, progress: &Progres
     steps::available(environment, shape, progress).await.map(drop)
 }
 
-/// Moves a cluster, and deletes the providers that it leaves. Nothing changes at the site.
+/// Moves a cluster, and deletes the providers that it leaves. Only marks change at the site.
 async fn move_cluster(
     source: &mut Environment,
     target: &mut Environment,
@@ -101,8 +102,7 @@ async fn move_cluster(
     let kubeconfig = target.management.kubeconfig.display().to_string();
     clusterctl(source, &["move", "--namespace", &shape.namespace, "--to-kubeconfig", &kubeconfig]).await?;
     steps::available(target, shape, progress).await?;
-    let after = resources(target, shape).await?;
-    ensure!(before == after, "the move changed\n{before:#}\nto\n{after:#}");
+    only_marks_changed(target, shape, &before).await?;
 
     let mut templates = shape.objects()?;
     templates.retain(|object| object["kind"] == TEMPLATE.2);
@@ -183,11 +183,29 @@ pub async fn persistent_volumes(environment: &Environment, shape: &Shape) -> Res
 }
 
 /// Returns the allocations of the pools, the VMs and the volumes of a cluster.
-async fn resources(environment: &Environment, shape: &Shape) -> Result<Value> {
+pub async fn resources(environment: &Environment, shape: &Shape) -> Result<Value> {
     let pools = tree::api(&environment.management.client, &shape.namespace, POOL).list(&ListParams::default()).await?;
     let allocations = pools.items.iter().map(|pool| &pool.data["status"]["allocations"]);
-    let (vms, volumes) = (steps::vms(environment, shape).await?, environment.site.control("volumes").await?);
+    let (mut vms, mut volumes) = (steps::vms(environment, shape).await?, environment.site.control("volumes").await?);
+    for object in vms.iter_mut().chain(volumes.as_array_mut().into_iter().flatten()).filter_map(Value::as_object_mut) {
+        object.retain(|field, _| !["description", "group", "customProperties"].contains(&field.as_str()));
+    }
     Ok(json!({"allocations": allocations.collect::<Vec<_>>(), "vms": vms, "volumes": volumes}))
+}
+
+/// Waits until the marks of the VMs name the management cluster, and compares all else with the [`resources`] before.
+pub async fn only_marks_changed(environment: &Environment, shape: &Shape, before: &Value) -> Result<()> {
+    let namespaces = Api::<Namespace>::all(environment.management.client.clone());
+    let uid = namespaces.get("kube-system").await?.uid().context("kube-system has no UID")?;
+    wait::until(UPGRADE_TIMEOUT, async || {
+        let vms = steps::vms(environment, shape).await?;
+        let is_marked = |vm: &Value| vm["description"].as_str().is_some_and(|mark| mark.contains(&uid));
+        Ok(wait::met(vms.iter().all(is_marked), || format!("the VMs do not name {uid}: {vms:?}")))
+    })
+    .await?;
+    let after = resources(environment, shape).await?;
+    ensure!(*before == after, "the move changed\n{before:#}\nto\n{after:#}");
+    Ok(())
 }
 
 async fn clusterctl(environment: &Environment, arguments: &[&str]) -> Result<String> {

@@ -6,11 +6,13 @@ mod crashes;
 mod default_template;
 mod doctor;
 mod flavors;
+mod gitops;
 pub mod idle;
 mod ipam;
 mod lifecycle;
 mod manual;
 pub mod mirror;
+mod mistakes;
 mod permissions;
 mod placement;
 pub mod pod_network;
@@ -103,6 +105,10 @@ enum Run {
     Takeover,
     /// Restart a worker that hangs, and replace it when it hangs again.
     Remediation,
+    /// Flux creates, changes and deletes a cluster.
+    GitOps,
+    /// A user deletes and replaces the objects of a cluster.
+    Mistakes,
     /// Upgrade a cluster with persistent disks to the next minor version.
     Upgrade,
     /// Run the commands of the manual.
@@ -139,6 +145,16 @@ const SCENARIOS: &[Scenario] = &[
         name: "scale workers 2 to 4 to 1 and control plane 1 to 3 to 1",
         clusters: &[(4, 1, 2, BootFormat::Ignition)],
         run: Run::Scale,
+    },
+    Scenario {
+        name: "Flux creates, upgrades, scales and prunes a cluster",
+        clusters: &[(16, 1, 2, BootFormat::Ignition)],
+        run: Run::GitOps,
+    },
+    Scenario {
+        name: "mistakes of a user cost no data",
+        clusters: &[(17, 1, 1, BootFormat::Ignition)],
+        run: Run::Mistakes,
     },
     Scenario { name: "the commands of the manual work", clusters: &[], run: Run::Manual },
     Scenario {
@@ -323,6 +339,7 @@ impl Scenario {
             Run::Clusterctl | Run::MoveDuringHandover | Run::Remediation | Run::Manual | Run::Flavors => {
                 guests == Guests::Memory
             }
+            Run::GitOps | Run::Mistakes => guests == Guests::Memory,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
             _ => guests != Guests::Qemu,
@@ -332,6 +349,9 @@ impl Scenario {
     fn reason_to_skip(&self, options: &Options) -> Option<&'static str> {
         if self.run == Run::Manual && packages::find("jq").is_none() {
             return Some("jq is not installed");
+        }
+        if self.run == Run::GitOps && packages::find(gitops::LUA).is_none() {
+            return Some("Lua 5.1 is not installed");
         }
         (!options.soak && self.needs_soak(options.guests)).then_some("--soak")
     }
@@ -345,7 +365,9 @@ impl Scenario {
     fn shapes(&self, version: &str, network: Network) -> Vec<Shape> {
         let shape = |(number, (index, control_plane, workers, boot)): (usize, &(u8, u32, u32, BootFormat))| Shape {
             name: format!("c{index}"),
-            namespace: if number == 0 || number == 1 && self.run == Run::Flavors {
+            namespace: if self.run == Run::Mistakes {
+                format!("{NAMESPACE}-deleted")
+            } else if number == 0 || number == 1 && self.run == Run::Flavors {
                 NAMESPACE.to_owned()
             } else {
                 format!("{NAMESPACE}-{number}")
@@ -395,6 +417,8 @@ impl Scenario {
             Run::MoveDuringHandover => clusterctl::move_during_handover(environment, shapes, progress).await?,
             Run::Takeover => takeover::run(environment, shapes, progress).await?,
             Run::Remediation => remediation::run(environment, shapes, progress).await?,
+            Run::GitOps => gitops::run(environment, &shapes[0], progress).await?,
+            Run::Mistakes => mistakes::run(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::Manual => manual::run(environment, progress).await?,
             Run::SelfHosted => self_hosted::run(environment, shapes, progress).await?,

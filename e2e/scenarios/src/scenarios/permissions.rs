@@ -31,7 +31,7 @@ const RARELY_USED: &[(&str, &str, &str, &str)] = &[
     ("", "update", "leases", "leader election"),
     ("", "create", "tokenreviews", "authentication of clients that read metrics, which is disabled in scenarios"),
     ("", "create", "subjectaccessreviews", "authorization of these clients"),
-    ("kubeadm", "update", "/finalizers", "API servers that enforce permissions on owner references"),
+    ("", "update", "/finalizers", "API servers that enforce permissions on owner references"),
     ("kubeadm", "patch", "secrets", "lost owner references"),
     ("kubeadm", "update", "secrets", "kubeconfigs that expire, and boot data that changes before its Machine exists"),
     ("kubeadm", "get", "kubeadmcontrolplanes", "Machines without an owner, and files with templates"),
@@ -42,6 +42,7 @@ const RARELY_USED: &[(&str, &str, &str, &str)] = &[
     ("controlplane-kubeadm", "delete", "dcsmachines", "objects for a Machine that is not created"),
     ("controlplane-kubeadm", "delete", "kubeadmconfigs", "objects for a Machine that is not created"),
     ("dcs-controller", "get", "dcsmachines", "entries of pools whose machine disappeared"),
+    ("dcs-controller", "get", "kubeadmconfigs", "control planes whose encryption key is missing"),
     ("dcs-controller", "patch", "dcsmachinetemplates", "lost owner references"),
     ("dcs-controller", "delete", "dcsmachinetemplates", "API servers that enforce permissions on owner references"),
 ];

@@ -41,7 +41,6 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
 
         let stage = progress.stage("replacement of a worker that hangs again");
         set_hanging(environment, shape, true).await?;
-        await_restart(environment, &before).await?;
         wait::until(TIMEOUT, async || {
             let is_replaced = worker(environment, shape).await.is_ok_and(|worker| worker.uid() != before.uid());
             Ok(wait::met(is_replaced, || "the Machine was not replaced".to_owned()))
@@ -73,7 +72,7 @@ fn health_check(shape: &Shape) -> [Value; 2] {
 }
 
 /// Returns the only worker.
-async fn worker(environment: &Environment, shape: &Shape) -> Result<Machine> {
+pub(super) async fn worker(environment: &Environment, shape: &Shape) -> Result<Machine> {
     let mut workers = steps::machines(environment, shape).await?;
     workers.retain(|machine| !machine.is_control_plane());
     ensure!(workers.len() == 1, "there are {} workers", workers.len());

@@ -5,7 +5,6 @@ use std::{fs, mem, path::PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use oci_image::{Compression, Image, Layer};
-use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{fleet::Managers, paths, progress::Progress, providers::PROVIDERS, repository::DEFAULT_REGISTRY};
@@ -177,17 +176,16 @@ async fn issue_certificates(environment: &Environment) -> Result<()> {
     management.apply(&manifests::list(&changed)).await
 }
 
-/// Moves a cluster to another management cluster, and continues with that one. The site is not changed.
+/// Moves a cluster to another management cluster, and continues with that one. Only marks change at the site.
 async fn move_to(environment: &mut Environment, target: PathBuf, shape: &Shape, progress: &Progress) -> Result<()> {
     let stage = progress.stage("clusterctl move");
-    environment.site.request(Method::POST, "counters/reset", &json!({})).await?;
+    steps::media_deleted(environment, shape).await?;
+    let before = super::clusterctl::resources(environment, shape).await?;
     let mut clusterctl = environment.clusterctl.command(&environment.management, &["move"]);
     clusterctl.args(["--namespace", &shape.namespace, "--to-kubeconfig"]).arg(&target);
     process::output(&mut clusterctl, None).await?;
     manage_with(environment, target).await?;
     stage.done("");
     steps::available(environment, shape, progress).await?;
-    let calls = environment.site.control("counters").await?;
-    ensure!(calls["effects"] == 0, "the site was changed by the move: {calls}");
-    Ok(())
+    super::clusterctl::only_marks_changed(environment, shape, &before).await
 }

@@ -78,7 +78,7 @@ pub async fn available_within(
 }
 
 /// Whether a cluster has exactly the machines of its shape, and all are available.
-fn are_available(machines: &[Machine], shape: &Shape) -> bool {
+pub(super) fn are_available(machines: &[Machine], shape: &Shape) -> bool {
     let expected = usize::try_from(shape.control_plane + shape.workers).unwrap_or(usize::MAX);
     machines.len() == expected && machines.iter().all(is_available)
 }
@@ -346,7 +346,7 @@ async fn delete_object(
 }
 
 /// Returns the names of VMs, disks, uploaded files and rules that belong to a cluster.
-async fn site_objects(environment: &Environment, shape: &Shape) -> Result<Vec<String>> {
+pub(super) async fn site_objects(environment: &Environment, shape: &Shape) -> Result<Vec<String>> {
     let (mut found, prefix) = (Vec::new(), format!("{}-", shape.name));
     for what in ["vms", "volumes", "files", "rules"] {
         let document = environment.site.control(what).await?;

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 use kube::{
-    Api, ResourceExt,
-    api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
+    ResourceExt,
+    api::{ListParams, Patch, PatchParams},
 };
 use reqwest::Method;
 use serde_json::json;
@@ -14,7 +13,7 @@ use tokio::process::Command;
 use xtask::progress::Progress;
 
 use super::steps;
-use crate::{cluster::Shape, environment::Environment, invariants, providers::DCS, tree, wait};
+use crate::{cluster::Shape, environment::Environment, invariants, process, providers::DCS, tree, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after the takeover in which the site must not change either.
@@ -69,11 +68,13 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
 /// marks of VMs. Each object gets a finalizer of the published provider instead of this provider's.
 async fn restore_published_state(environment: &Environment, shape: &Shape) -> Result<()> {
     let client = &environment.management.client;
-    let webhooks: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
-    let name = "capdcs-validating-webhook-configuration";
-    let mut configuration = webhooks.get(name).await?;
+    let webhooks = ["validating", "mutating"]
+        .map(|kind| format!("{kind}webhookconfiguration/capdcs-{kind}-webhook-configuration"));
+    let kubectl =
+        async |verb: &[&str]| process::output(environment.management.kubectl().args(verb).args(&webhooks), None).await;
+    let configurations = kubectl(&["get", "--output=yaml"]).await?;
     // The manager that serves the webhooks is not running.
-    webhooks.delete(name, &DeleteParams::default()).await?;
+    kubectl(&["delete"]).await?;
     let annotations = ["dcs-record", "dcs-claims", "dcs-disks"];
     let annotations = annotations.map(|name| (format!("infrastructure.cluster.x-k8s.io/{name}"), json!(null)));
     let metadata = json!({"annotations": serde_json::Map::from_iter(annotations),
@@ -88,8 +89,8 @@ async fn restore_published_state(environment: &Environment, shape: &Shape) -> Re
             api.patch_status(&name, &parameters, &Patch::Merge(json!({"status": status}))).await?;
         }
     }
-    configuration.metadata.resource_version = None;
-    webhooks.create(&PostParams::default(), &configuration).await?;
+    process::output(environment.management.kubectl().args(["create", "--filename=-"]), Some(configurations.as_bytes()))
+        .await?;
     for vm in steps::vms(environment, shape).await? {
         let path = format!("vms/{}/description", vm["name"].as_str().unwrap_or_default());
         environment.site.request(Method::PUT, &path, &json!("")).await?;

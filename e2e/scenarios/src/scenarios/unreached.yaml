@@ -10,22 +10,30 @@ cluster-record-silence: an account that is locked
 create-certificates: the control plane provider creates them first
 delete-leftover: a machine that is deleted while it is created
 disks-adopt: volumes of VMs of old templates
-disks-mark: volumes with wrong properties
+disks-grow: a higher quantityGB
+disks-mark: a move, or volumes with wrong properties
+disks-remove-request: a request to delete or recreate a volume
 encryption-keep-secret: a Secret whose owner reference was removed
 extend-token: a machine that takes minutes to join
 hand-over-metadata: changed labels or annotations
 label-infrastructure: a template whose machines have labels of their own
+label-referenced-secret: a Secret that the move would leave behind
 machine-adopt: a VM that an earlier process created but did not record
+machine-detach-volume: a volume that others have attached
 machine-forget-entry: two machines that record one address
 machine-grow-disk: a system disk larger than the template's
+machine-mark: a move
 machine-move: a VM that the site did not create in its folder
 machine-next-attempt: a clone that failed
+machine-record-detaching: a volume that others have attached
 machine-record-drive: a drive that accepts media only while the VM runs
 machine-record-growing: a system disk larger than the template's
+machine-record-marked: a move
 machine-record-missing: a VM that was deleted at the site
 machine-record-moved: a VM that the site did not create in its folder
 machine-record-progress: a clone that takes minutes
 machine-record-reset: a guest that starts before its medium is attached
+machine-repair-address-claim: a restore without owners
 machine-reset: a guest that starts before its medium is attached
 machine-restart: a MachineHealthCheck that requests restarts
 machine-retain: a VM that is kept
@@ -42,6 +50,7 @@ own-secret: Secrets that a user created
 pool-drop-claims: a machine whose finalizer was removed
 pool-record-claims.after: a crash at a machine's effect may end the process while the pool is written
 pool-release-retained: a VM that is kept
+pool-remove-request: a request to release an entry
 record-endpoint: the control plane provider writes it
 remediation: a MachineHealthCheck that requests restarts
 remove-etcd-member: a control plane that is scaled down
@@ -56,6 +65,7 @@ vrm-adopt-volume: volumes of VMs of old templates
 vrm-change-rule: a rule needs two control plane machines
 vrm-grow-disk: a system disk larger than the template's
 vrm-move: a VM that the site did not create in its folder
-vrm-mark-volume: volumes with wrong properties
+vrm-mark-machine: a move
+vrm-mark-volume: a move, or volumes with wrong properties
 vrm-reset: a guest that starts before its medium is attached
 write-kubeadm-config: a changed version

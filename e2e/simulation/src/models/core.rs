@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use cluster_api::labels::MACHINE_FINALIZER;
 use serde_json::{Value, json};
 
 use super::{Model, workload::WorkloadCluster};
@@ -11,7 +12,6 @@ use crate::{
 };
 
 const CLUSTER_FINALIZER: &str = "cluster.cluster.x-k8s.io";
-const MACHINE_FINALIZER: &str = "machine.cluster.x-k8s.io";
 const CLUSTER_NAME: &str = "cluster.x-k8s.io/cluster-name";
 const CONTROL_PLANE: &str = "cluster.x-k8s.io/control-plane";
 /// Prefix of annotations that block the deletion of a Machine's infrastructure.
@@ -118,8 +118,12 @@ impl Core {
             return self.delete_machine(machine);
         }
         self.store.add_finalizer(MACHINE, machine, MACHINE_FINALIZER);
-        if controller(machine).is_none() {
-            self.set_controller(MACHINE, machine, CLUSTER, &cluster, cluster_name);
+        if items(machine, "/metadata/ownerReferences").next().is_none() {
+            let uid = text(&cluster, "/metadata/uid");
+            let owner =
+                json!({"apiVersion": CLUSTER.api_version(), "kind": "Cluster", "name": cluster_name, "uid": uid});
+            let patch = json!({"metadata": {"ownerReferences": [owner], "labels": {CLUSTER_NAME: cluster_name}}});
+            self.store.merge(MACHINE, text(machine, "/metadata/name"), patch);
         }
         let config = self.referenced(machine, "/spec/bootstrap/configRef");
         let infrastructure = self.referenced(machine, "/spec/infrastructureRef");
@@ -215,7 +219,7 @@ impl Core {
         let is_labelled = at(object, "/metadata/labels").is_some_and(|all| all.get(CLUSTER_NAME).is_some());
         // The control plane provider can be a controller at the same time.
         let is_controller = |owner: &Value| owner["uid"] == uid && owner["controller"] == true;
-        if is_labelled && items(object, "/metadata/ownerReferences").any(is_controller) {
+        if is_deleting(object) || is_labelled && items(object, "/metadata/ownerReferences").any(is_controller) {
             return;
         }
         // A previous controller remains an owner.

@@ -58,6 +58,7 @@ fn removes_faults_that_a_failure_does_not_need() {
         name: "impossible",
         size: RunSize { calls: 10, events: 100, duration: Duration::from_secs(10), instances: 1 },
         worlds: 1,
+        mistakes: Vec::new,
         effects: Vec::new,
         run: |world| {
             Box::pin(async move {

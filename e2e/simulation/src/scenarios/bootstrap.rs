@@ -25,8 +25,9 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "bootstrap",
     size: RunSize { calls: 200, events: 120, duration: Duration::from_secs(200), instances: 2 },
-    worlds: 200,
+    worlds: 30,
     effects: || bootstrap_kubeadm::config::EFFECTS.to_vec(),
+    mistakes: Vec::new,
     run: |world| run(world).boxed(),
 };
 

@@ -63,7 +63,9 @@ pub fn add_object_checks(world: &World, kinds: &'static [Kind]) {
 
 /// I8: an object with a status has conditions. All have a reason, and a summary that is not true has a message.
 fn check_conditions(name: &str, object: &Value) -> Result<(), Violation> {
-    let has_status = at(object, "/status").and_then(Value::as_object).is_some_and(|status| !status.is_empty());
+    let has_status = at(object, "/status")
+        .and_then(Value::as_object)
+        .is_some_and(|status| status.keys().any(|field| field != "observedGeneration"));
     if has_status && items(object, "/status/conditions").next().is_none() {
         return Err(Violation::new("I8", format!("{name} has a status without conditions: {}", object["status"])));
     }

@@ -22,18 +22,18 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 /// Duration of the pause. Longer than the move.
 const PAUSE: Duration = Duration::from_secs(100);
 
-/// Pauses the cluster, and deletes and creates its objects.
-pub(super) async fn run(world: &World, random: &SeededRandom) {
+/// Pauses the cluster, and deletes and creates its objects. A restore from a backup does not keep their owners.
+pub(super) async fn run(world: &World, random: &SeededRandom, keeps_owners: bool) {
     let recreate = async {
         sleep(random.between(Duration::from_secs(1), KIND_INTERVAL)).await;
-        recreate(&world.user, random).await;
+        recreate(&world.user, random, keeps_owners).await;
     };
     tokio::join!(world.pause(PAUSE), recreate);
 }
 
 /// Removes the finalizers of all objects, deletes them, and creates them with new UIDs and without status. Does nothing
 /// if an object is being deleted, because `clusterctl` refuses that.
-async fn recreate(user: &Store, random: &SeededRandom) {
+async fn recreate(user: &Store, random: &SeededRandom, keeps_owners: bool) {
     let of_kind = |kind: Kind| user.list(kind).into_iter().map(move |object| (kind, object));
     let objects: Vec<_> = ORDER.into_iter().flat_map(of_kind).collect();
     if objects.iter().any(|(_, object)| is_deleting(object)) {
@@ -54,7 +54,11 @@ async fn recreate(user: &Store, random: &SeededRandom) {
     for kind in ORDER {
         for (_, object) in objects.iter().filter(|(other, _)| *other == kind) {
             let name = text(object, "/metadata/name");
-            user.create(kind, without_status(object, &uids));
+            let mut copy = without_status(object, &uids);
+            if !keeps_owners {
+                copy["metadata"]["ownerReferences"] = json!([]);
+            }
+            user.create(kind, copy);
             let created = user.get(kind, name).map(|created| created["metadata"]["uid"].clone());
             uids.insert(text(object, "/metadata/uid"), created.unwrap_or_default());
         }

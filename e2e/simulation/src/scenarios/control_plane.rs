@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use self::checks::{check_finalizer, is_initialized, wait_until_updated};
-use super::{Scenario, checks as common};
+use super::{Scenario, checks as common, user};
 use crate::{
     faults::RunSize,
     journal::Violation,
@@ -28,11 +28,13 @@ use crate::{
 };
 
 mod checks;
+mod mistakes;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "control-plane",
     size: RunSize { calls: 900, events: 450, duration: Duration::from_secs(700), instances: 2 },
-    worlds: 20,
+    worlds: 30,
+    mistakes: || mistakes::ALL.iter().map(|(name, _)| *name).collect(),
     effects: || controlplane_kubeadm::controlplane::EFFECTS.to_vec(),
     run: |world| run(world).boxed(),
 };
@@ -67,8 +69,14 @@ async fn run(world: World) -> Result<(), Violation> {
         wait_until_updated(&world, configuration.replicas).await?;
         change(&world, &random, &mut configuration).await?;
     }
+    user::make_mistakes(&world, mistakes::ALL, &configuration.replicas).await?;
     wait_until_updated(&world, configuration.replicas).await?;
     common::check_idle(&world).await?;
+    // Users delete their manifests in any order.
+    let user = user::User { world: &world, random };
+    if user.random.one_in(2) {
+        user.delete(KUBEADM_CONTROL_PLANE, "cp", kube_model::Propagation::Background);
+    }
     world.user.delete(CLUSTER, "c");
     let kinds = [CLUSTER, KUBEADM_CONTROL_PLANE, MACHINE, KUBEADM_CONFIG, SIM_CLUSTER, SIM_MACHINE, SECRET];
     world.wait_until("I10", TIMEOUT, || common::check_deleted(&world.user, &kinds)).await

@@ -10,10 +10,13 @@ use dcs_controller::{
 use futures::FutureExt;
 use kubeadm::{api::spec::EncryptionAlgorithm, pki::Purpose};
 use manager::clock::Clock;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::sleep;
 
-use super::{PASSWORD, Scenario, checks, clusterctl_move};
+use super::{
+    PASSWORD, Scenario, checks, clusterctl_move,
+    user::{self, User},
+};
 use crate::{
     faults::RunSize,
     journal::Violation,
@@ -27,10 +30,13 @@ use crate::{
     world::{Backend, World},
 };
 
+mod mistakes;
+
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "dcs",
-    size: RunSize { calls: 750, events: 400, duration: Duration::from_secs(500), instances: 2 },
-    worlds: 20,
+    size: RunSize { calls: 1200, events: 650, duration: Duration::from_secs(900), instances: 2 },
+    worlds: 60,
+    mistakes: || mistakes::ALL.iter().map(|(name, _)| *name).collect(),
     effects: || dcs_controller::effects().collect(),
     run: |world| run(world).boxed(),
 };
@@ -47,6 +53,10 @@ async fn run(mut world: World) -> Result<(), Violation> {
     let checked = Arc::clone(&site);
     world.journal.add_check(move || checked.check(&addresses));
     interfere(&world, &random, &machines).await;
+    if world.user.get(CLUSTER, "c").is_some_and(|cluster| !is_deleting(&cluster)) {
+        let state = mistakes::State { site: Arc::clone(&site), names: 0.into() };
+        user::make_mistakes(&world, mistakes::ALL, &state).await?;
+    }
     world
         .wait_until("converges", TIMEOUT, || {
             check_machines(&world.user)?;
@@ -54,19 +64,11 @@ async fn run(mut world: World) -> Result<(), Violation> {
         })
         .await?;
     checks::check_idle(&world).await?;
-    // Users delete all manifests at the same time. The provider keeps the Secret while it needs the password.
-    world.user.delete(SECRET, "login");
-    world.user.delete(CLUSTER, "c");
-    let kinds = [CLUSTER, MACHINE, DCS_MACHINE, DCS_CLUSTER];
-    world.wait_until("I10", TIMEOUT, || checks::check_deleted(&world.user, &kinds)).await?;
-    world.user.delete(DCS_POOL, "pool");
+    mistakes::delete_everything(&User { world: &world, random }).await?;
     world
-        .wait_until("I10", TIMEOUT, || {
-            checks::check_deleted(&world.user, &[DCS_POOL])?;
-            match site.inventory() {
-                inventory if inventory.is_empty() => Ok(()),
-                inventory => Err(format!("at the site: {}", inventory.join(", "))),
-            }
+        .wait_until("I10", TIMEOUT, || match site.inventory() {
+            inventory if inventory.is_empty() => Ok(()),
+            inventory => Err(format!("at the site: {}", inventory.join(", "))),
         })
         .await
 }
@@ -97,12 +99,8 @@ fn address(number: usize) -> String {
 /// Creates the objects of a cluster. Returns the names of its machines.
 pub(super) fn create_cluster(world: &World, random: &SeededRandom) -> Result<Vec<String>, Violation> {
     let user = &world.user;
-    let secret = |name: &str, data: Value| user.create(SECRET, json!({"metadata": {"name": name}, "stringData": data}));
-    secret("login", json!({"authUser": "u", "authKey": PASSWORD, "endpoint": "https://10.0.0.1:7443"}));
-    let ca = Purpose::ClusterCa
-        .generate(EncryptionAlgorithm::EcdsaP256, None, world.journal.clock().now())
-        .map_err(|error| Violation::new("harness", error.to_string()))?;
-    secret("c-ca", json!({"tls.crt": ca.certificate, "tls.key": ca.key.as_str()}));
+    let login = json!({"authUser": "u", "authKey": PASSWORD, "endpoint": "https://10.0.0.1:7443"});
+    user.create(SECRET, json!({"metadata": {"name": "login"}, "stringData": login}));
     bootstrap::create_token(world.workload.store());
     let count = 1 + usize::try_from(random.below(3)).unwrap_or_default();
     let disks = if random.one_in(2) {
@@ -115,15 +113,7 @@ pub(super) fn create_cluster(world: &World, random: &SeededRandom) -> Result<Vec
         |number: usize| json!({"ip": address(number), "mask": "24", "gateway": "10.0.0.1", "persistentDisk": disks});
     let entries: Vec<_> = (0..=count).map(entry).collect();
     user.create(DCS_POOL, json!({"metadata": {"name": "pool"}, "spec": {"pool": entries}}));
-    user.create(
-        DCS_CLUSTER,
-        json!({"metadata": {"name": "c"}, "spec": {
-            "controlPlaneLoadBalancer": {"type": "external", "host": "10.0.0.1", "port": 6443},
-            "credentialSecretRef": {"name": "login"}, "networkType": "kube-ovn", "site": "site-1",
-            "controlPlaneHA": {"enabled": random.one_in(2)},
-        }}),
-    );
-    user.create(CLUSTER, json!({"metadata": {"name": "c"}, "spec": {"infrastructureRef": DCS_CLUSTER.reference("c")}}));
+    create_cluster_objects(world, "c", random.one_in(2))?;
     let names: Vec<_> = (0..count).map(|number| format!("m-{number}")).collect();
     for name in &names {
         create_machine(user, name);
@@ -131,8 +121,35 @@ pub(super) fn create_cluster(world: &World, random: &SeededRandom) -> Result<Vec
     Ok(names)
 }
 
+/// Creates a Cluster with its `DCSCluster` and its certificate authority.
+fn create_cluster_objects(world: &World, name: &str, has_rule: bool) -> Result<(), Violation> {
+    let user = &world.user;
+    let ca = Purpose::ClusterCa
+        .generate(EncryptionAlgorithm::EcdsaP256, None, world.journal.clock().now())
+        .map_err(|error| Violation::new("harness", error.to_string()))?;
+    let data = json!({"tls.crt": ca.certificate, "tls.key": ca.key.as_str()});
+    user.create(SECRET, json!({"metadata": {"name": format!("{name}-ca")}, "stringData": data}));
+    user.create(
+        DCS_CLUSTER,
+        json!({"metadata": {"name": name}, "spec": {
+            "controlPlaneLoadBalancer": {"type": "external", "host": "10.0.0.1", "port": 6443},
+            "credentialSecretRef": {"name": "login"}, "networkType": "kube-ovn", "site": "site-1",
+            "controlPlaneHA": {"enabled": has_rule},
+        }}),
+    );
+    user.create(
+        CLUSTER,
+        json!({"metadata": {"name": name}, "spec": {"infrastructureRef": DCS_CLUSTER.reference(name)}}),
+    );
+    Ok(())
+}
+
 /// Creates a Machine with its bootstrap data. Machine `m-0` creates the cluster, and the others join it.
 pub(super) fn create_machine(user: &Store, name: &str) {
+    create_machine_of(user, name, "c", "pool");
+}
+
+fn create_machine_of(user: &Store, name: &str, cluster: &str, pool: &str) {
     // They join as workers, because no provider would remove their etcd members.
     let value = if name == "m-0" { bootstrap::init_data() } else { bootstrap::join_data(false) };
     let data = json!({"value": value, "format": "cloud-config"});
@@ -145,9 +162,9 @@ pub(super) fn create_machine(user: &Store, name: &str) {
     user.create(
         DCS_MACHINE,
         json!({
-            "metadata": {"name": name, "labels": {"cluster.x-k8s.io/cluster-name": "c"}},
+            "metadata": {"name": name, "labels": {"cluster.x-k8s.io/cluster-name": cluster}},
             "spec": {
-                "vmTemplateName": "t", "ipHostPoolRef": {"name": "pool"}, "location": {"type": "folder", "name": "vms"},
+                "vmTemplateName": "t", "ipHostPoolRef": {"name": pool}, "location": {"type": "folder", "name": "vms"},
                 "vmConfig": vm_config,
             },
         }),
@@ -157,7 +174,7 @@ pub(super) fn create_machine(user: &Store, name: &str) {
         json!({
             "metadata": {"name": name, "labels": {"cluster.x-k8s.io/control-plane": ""}},
             "spec": {
-                "clusterName": "c", "version": "v1.34.5", "infrastructureRef": DCS_MACHINE.reference(name),
+                "clusterName": cluster, "version": "v1.34.5", "infrastructureRef": DCS_MACHINE.reference(name),
                 "bootstrap": {"dataSecretName": format!("{name}-boot")},
             },
         }),
@@ -181,16 +198,13 @@ async fn interfere(world: &World, random: &SeededRandom, machines: &[String]) {
             sleep(random.between(Duration::from_secs(1), Duration::from_secs(200))).await;
             set_password(PASSWORD);
         }
-        5 => clusterctl_move::run(world, random).await,
+        5 => clusterctl_move::run(world, random, true).await,
         _ => {}
     }
 }
 
 /// Checks that all machines run with the address that they have claimed, and that no deletion is unfinished.
-fn check_machines(store: &Store) -> Result<(), String> {
-    let pool = store.get(DCS_POOL, "pool").ok_or("the pool does not exist")?;
-    let claims = pool["metadata"]["annotations"][ip_claims::ANNOTATION].as_str().unwrap_or("{}");
-    let claims: IpClaims = serde_json::from_str(claims).map_err(|error| error.to_string())?;
+pub(super) fn check_machines(store: &Store) -> Result<(), String> {
     if store.get(CLUSTER, "c").is_some_and(|cluster| is_deleting(&cluster)) {
         return Err("the Cluster is not deleted yet".to_owned());
     }
@@ -200,9 +214,14 @@ fn check_machines(store: &Store) -> Result<(), String> {
             return Err(format!("Machine {name} is not deleted yet"));
         }
         if text(&machine, "/status/nodeRef/name").is_empty() {
-            return Err(format!("Machine {name} has no node"));
+            let conditions = store.get(DCS_MACHINE, name).map(|found| found["status"]["conditions"].clone());
+            return Err(format!("Machine {name} has no node: {}", conditions.unwrap_or_default()));
         }
         let infrastructure = store.get(DCS_MACHINE, name).ok_or_else(|| format!("DCSMachine {name} does not exist"))?;
+        let pool =
+            store.get(DCS_POOL, text(&infrastructure, "/spec/ipHostPoolRef/name")).ok_or("the pool does not exist")?;
+        let claims = pool["metadata"]["annotations"][ip_claims::ANNOTATION].as_str().unwrap_or("{}");
+        let claims: IpClaims = serde_json::from_str(claims).map_err(|error| error.to_string())?;
         let address = text(&infrastructure, "/status/networkConfig/ip");
         if claims.get(address).is_none_or(|claim| claim.machine != name) {
             return Err(format!("DCSMachine {name} has not claimed its address {address:?}"));

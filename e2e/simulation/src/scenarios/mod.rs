@@ -6,6 +6,7 @@ mod checks;
 mod clusterctl_move;
 mod control_plane;
 mod dcs;
+mod user;
 
 use futures::future::BoxFuture;
 
@@ -16,10 +17,12 @@ pub struct Scenario {
     /// Name in commands.
     pub name: &'static str,
     pub size: RunSize,
-    /// Number of worlds in the simulation tier. Fast scenarios have more.
+    /// Number of worlds in the simulation tier. Providers that can lose data have more.
     pub worlds: u64,
     /// Returns the effects of the provider, which name its crash points.
     pub effects: fn() -> Vec<&'static str>,
+    /// Returns the names of the mistakes that its users make.
+    pub mistakes: fn() -> Vec<&'static str>,
     pub run: fn(World) -> BoxFuture<'static, Result<(), Violation>>,
 }
 

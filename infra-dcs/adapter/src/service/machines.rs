@@ -12,8 +12,8 @@ use dcs_proto::{
     error::{FOREIGN_MACHINE, GUEST_TOOLS, Reason},
     v1::{
         Console, CreateMachineRequest, DeleteMachineRequest, Disk, DiskSpec, FindMachinesRequest, FindMachinesResponse,
-        GetConsoleRequest, GetMachineRequest, GrowDiskRequest, Machine, MoveMachineRequest, Nic, Owner,
-        PowerOffRequest, PowerOnRequest, PowerState, ResetMachineRequest, Task,
+        GetConsoleRequest, GetMachineRequest, GrowDiskRequest, Machine, MarkMachineRequest, MoveMachineRequest, Nic,
+        Owner, PowerOffRequest, PowerOnRequest, PowerState, ResetMachineRequest, Task,
     },
 };
 use reqwest::Method;
@@ -405,7 +405,9 @@ pub(super) async fn delete(session: &Session, request: DeleteMachineRequest) -> 
     for disk in vm.vm_config.disks.iter().flatten() {
         let survives = disk.volume_urn.as_ref().is_some_and(|urn| request.surviving_volume_urns.contains(urn))
             || disk.disk_name.as_ref().is_some_and(|name| request.surviving_volume_names.contains(name));
-        if survives || volumes::must_survive_vm(session, disk).await? {
+        let is_foreign = !request.own_volume_urns.is_empty()
+            && disk.volume_urn.as_ref().is_some_and(|urn| !request.own_volume_urns.contains(urn));
+        if survives || is_foreign || volumes::must_survive_vm(session, disk).await? {
             let name = disk.disk_name.as_deref().unwrap_or("a persistent volume");
             let message = format!("{name} is attached to {} and must not be deleted with it; detach it first", vm.name);
             return Err(MachineError::new(Reason::Conflict, message));
@@ -414,6 +416,18 @@ pub(super) async fn delete(session: &Session, request: DeleteMachineRequest) -> 
     let query = [("isReserveDisks", "0"), ("isFormat", "0")];
     let sent = session.vrm.send::<wire::TaskResponse>(Method::DELETE, &path, &query, None);
     accept(session, fault::around("vrm-delete", sent).await, done::MACHINE_GONE, &request.urn)
+}
+
+/// Writes the description of a VM for the owner as it is now.
+pub(super) async fn mark_again(session: &Session, request: MarkMachineRequest) -> Result<Task, MachineError> {
+    let (path, owner) = (path_of(&request.urn)?, request.owner.unwrap_or_default());
+    let vm: wire::Vm = session.vrm.get(&path, &[]).await?;
+    let Some((_, attempt)) = mark_of(&vm).filter(|(marked, _)| marked.resource == owner.resource) else {
+        return Err(MachineError::new(Reason::Conflict, format!("{} does not belong to {}", vm.name, owner.resource)));
+    };
+    let body = json!({"description": mark(&owner, &attempt), "group": owner.uid});
+    let sent = session.vrm.send::<wire::TaskResponse>(Method::PUT, &path, &[], Some(&body));
+    Ok(tasks::started(session, &fault::around("vrm-mark-machine", sent).await?, &request.urn))
 }
 
 /// Grows a disk. VRM expects the new total size, in MB.

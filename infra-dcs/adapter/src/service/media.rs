@@ -131,7 +131,9 @@ pub(super) async fn delete(
     let on_datastore = request.path.split_once('@').map(|(_, name)| name);
     if share::protocol(&request.path).is_some() || (on_datastore.is_none() && session.media_share.is_some()) {
         share::delete(session, &request.path).await?;
-        return Ok(DeleteBootMediaResponse::default());
+        // A medium with an address was written to the share, which may not be mounted any more.
+        let unlisted = share::protocol(&request.path).is_some() && share::check(session).await.is_err();
+        return Ok(DeleteBootMediaResponse { unlisted });
     }
     let name = on_datastore.unwrap_or(&request.path);
     let is_listed = Files::on(session, &request.datastore_urn)?.delete(name).await?;

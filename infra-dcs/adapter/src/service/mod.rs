@@ -118,6 +118,14 @@ impl MachineService for Service {
         answer!(self, request, machines::delete)
     }
 
+    async fn mark_machine(&self, request: Request<v1::MarkMachineRequest>) -> Result<Response<v1::Task>, Status> {
+        answer!(self, request, machines::mark_again)
+    }
+
+    async fn mark_volume(&self, request: Request<v1::MarkVolumeRequest>) -> Result<Response<v1::Task>, Status> {
+        answer!(self, request, volumes::mark_again)
+    }
+
     async fn grow_disk(&self, request: Request<v1::GrowDiskRequest>) -> Result<Response<v1::Task>, Status> {
         answer!(self, request, machines::grow_disk)
     }

@@ -67,11 +67,24 @@ pub(super) async fn delete(session: &Session, path: &str) -> Result<(), MachineE
     fault::around("vrm-delete-media", deleted).await
 }
 
+/// Returns the names of the files on the share.
+pub(crate) async fn list(session: &Session) -> Result<Vec<String>, MachineError> {
+    let directory = session.media_directory.clone();
+    run(move || {
+        check_directory(&directory)?;
+        let entries = fs::read_dir(&directory).map_err(|error| failure(&directory, &error))?;
+        Ok(entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect())
+    })
+    .await
+}
+
 fn partial_of(file: &Path) -> PathBuf {
     file.with_extension("part")
 }
 
-async fn run(work: impl FnOnce() -> Result<(), MachineError> + Send + 'static) -> Result<(), MachineError> {
+async fn run<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
+) -> Result<T, MachineError> {
     match tokio::time::timeout(LIMIT, tokio::task::spawn_blocking(work)).await {
         Ok(done) => done.map_err(|error| MachineError::new(Reason::Busy, error.to_string()))?,
         Err(_) => Err(MachineError::new(Reason::Busy, "the server of the media share does not respond")),

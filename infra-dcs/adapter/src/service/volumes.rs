@@ -5,7 +5,8 @@ use dcs_proto::{
     error::Reason,
     v1::{
         AdoptVolumeRequest, AdoptVolumeResponse, AttachVolumeRequest, CreateVolumeRequest, DeleteVolumeRequest,
-        DetachVolumeRequest, FindVolumesRequest, FindVolumesResponse, Owner, Provisioning, Task, Volume,
+        DetachVolumeRequest, FindVolumesRequest, FindVolumesResponse, MarkVolumeRequest, Owner, Provisioning, Task,
+        Volume,
     },
 };
 use reqwest::Method;
@@ -26,6 +27,8 @@ use crate::{
 const MARK: &str = "capi-dcs";
 /// Custom property that holds the UID of the management cluster.
 const MANAGEMENT: &str = "capi-dcs-management";
+/// Custom property that holds the workload cluster whose data the volume has.
+const CLUSTER: &str = "capi-dcs-cluster";
 
 pub(super) async fn create(session: &Session, request: CreateVolumeRequest) -> Result<Task, MachineError> {
     if request.name.is_empty() || request.size_gib == 0 {
@@ -87,14 +90,15 @@ fn check_reusable(volume: &wire::Volume, owner: &Owner) -> Result<(), MachineErr
 }
 
 fn marks(owner: &Owner) -> Value {
-    json!({MARK: owner.resource, MANAGEMENT: owner.management_cluster})
+    json!({MARK: owner.resource, MANAGEMENT: owner.management_cluster, CLUSTER: owner.cluster})
 }
 
 pub(crate) fn mark_of(volume: &wire::Volume) -> Option<Owner> {
     let properties = volume.custom_properties.as_ref()?;
     let text = |key: &str| properties.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     let resource = text(MARK);
-    (!resource.is_empty()).then(|| Owner { resource, management_cluster: text(MANAGEMENT), ..Owner::default() })
+    let (management_cluster, cluster) = (text(MANAGEMENT), text(CLUSTER));
+    (!resource.is_empty()).then(|| Owner { resource, management_cluster, cluster, ..Owner::default() })
 }
 
 /// Whether a disk of a VM is a volume that must survive the VM: it has the custom properties of this service, or a name
@@ -236,13 +240,28 @@ pub(super) async fn adopt(session: &Session, request: AdoptVolumeRequest) -> Res
     let path = path_of(&request.urn)?;
     let sent = session.vrm.send::<Value>(Method::PUT, &path, &[], Some(&body));
     fault::around("vrm-adopt-volume", sent).await?;
-    let body = json!({"volumes": [{"volumeUrn": request.urn, "customProperties": marks(&owner)}]});
+    write_marks(session, &request.urn, &owner).await.map(|()| AdoptVolumeResponse {})
+}
+
+/// Writes the custom properties of a volume for the owner as it is now.
+pub(super) async fn mark_again(session: &Session, request: MarkVolumeRequest) -> Result<Task, MachineError> {
+    let owner = request.owner.unwrap_or_default();
+    let marked = read_volume(session, &request.urn).await?.as_ref().and_then(mark_of);
+    if marked.is_none_or(|marked| marked.resource != owner.resource) {
+        let message = format!("volume {} does not belong to {}", request.urn, owner.resource);
+        return Err(MachineError::new(Reason::Conflict, message));
+    }
+    write_marks(session, &request.urn, &owner).await.map(|()| tasks::done(&request.urn))
+}
+
+async fn write_marks(session: &Session, urn: &str, owner: &Owner) -> Result<(), MachineError> {
+    let body = json!({"volumes": [{"volumeUrn": urn, "customProperties": marks(owner)}]});
     let path = format!("{}/volumes/properties/custom", session.site_path);
     let sent = session.vrm.send::<Value>(Method::POST, &path, &[], Some(&body));
     match fault::around("vrm-mark-volume", sent).await {
         // Older releases do not support custom properties. There, volumes are matched by name, size and datastore.
         Err(error) if !matches!(error.reason, Reason::NotFound | Reason::Unsupported) => Err(error),
-        _ => Ok(AdoptVolumeResponse {}),
+        _ => Ok(()),
     }
 }
 

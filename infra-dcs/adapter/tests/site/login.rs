@@ -160,8 +160,10 @@ async fn selects_site_by_id() {
     let sites = json!({"sites": [{"urn": "urn:sites:A", "name": "one"}, {"urn": "urn:sites:B", "name": "two"}]});
     let stub = Stub::start(move |call| call.is("GET", "/sites").then(|| Reply::json(sites.clone()))).await;
     let with = |site: &str| OpenSessionRequest { site: site.into(), ..opening(&stub) };
-    open(&service(), with("B")).await.unwrap();
-    for wrong in ["", "C", "b"] {
+    for site in ["B", "b", "urn:sites:B"] {
+        open(&service(), with(site)).await.unwrap();
+    }
+    for wrong in ["", "C", "two"] {
         let error = open(&service(), with(wrong)).await.unwrap_err();
         assert_eq!(error.reason, Reason::NotFound);
         assert!(error.message.contains("A, B"), "{error}");

@@ -216,6 +216,7 @@ async fn deletion(machine: Value, volume: Value) -> (Result<v1::Task, MachineErr
         urn: "urn:sites:S:vms:i-1".into(),
         owner: Some(owner()),
         surviving_volume_names: vec!["pool-2".into()],
+        own_volume_urns: vec!["urn:sites:S:volumes:7".into()],
         ..v1::DeleteMachineRequest::default()
     };
     let outcome = seen(service.delete_machine(Request::new(request)).await);
@@ -234,7 +235,10 @@ async fn refuses_to_delete_vm_with_persistent_volume() {
     let marked = json!({"name": "pool-1", "customProperties": {"capi-dcs": "ns/pool/10.0.0.7/0"}});
     let unmarked = |name: &str| json!({"name": name, "customProperties": {}});
     let foreign = vm("u", "node-1", "capi-dcs other/m uid=u9 cluster=other/c management=mc attempt=x");
+    let mut attached_by_others = with_disk("claim");
+    attached_by_others["vmConfig"]["disks"][1]["volumeUrn"] = json!("urn:sites:S:volumes:8");
     for (machine, volume, expected) in [
+        (attached_by_others, unmarked("x"), "claim"),
         (with_disk("pool-1"), marked, "pool-1"),
         (with_disk("pool-2"), unmarked("pool-2"), "pool-2"),
         // If the custom properties are unsupported or not set yet, the name identifies the volumes of pools.
@@ -246,6 +250,25 @@ async fn refuses_to_delete_vm_with_persistent_volume() {
         let error = outcome.unwrap_err();
         assert!(error.reason == Reason::Conflict && error.message.contains(expected), "{error:?}");
         assert_eq!(deleted, 0);
+    }
+}
+
+#[tokio::test]
+async fn marks_only_the_vm_of_the_same_machine_again() {
+    let moved = v1::Owner { management_cluster: "next".into(), ..owner() };
+    for (resource, expected) in [("ns/m", None), ("ns/other", Some(Reason::Conflict))] {
+        let stub = Stub::start(|call| {
+            let is_marked = call.body["description"] == MARK.replace("=mc", "=next");
+            let written = (call.is("PUT", "/vms/i-1") && is_marked).then(|| Reply::task(1));
+            written.or_else(|| listed(call, &[vm(ATTEMPT, "node-1", MARK)]))
+        })
+        .await;
+        let (service, session) = at(&stub).await;
+        let owner = Some(v1::Owner { resource: resource.into(), ..moved.clone() });
+        let request = v1::MarkMachineRequest { session, urn: "urn:sites:S:vms:i-1".into(), owner };
+        let outcome = seen(service.mark_machine(Request::new(request)).await);
+        assert_eq!(outcome.err().map(|error| error.reason), expected);
+        assert_eq!(stub.count("PUT", "/vms/i-1"), usize::from(expected.is_none()));
     }
 }
 

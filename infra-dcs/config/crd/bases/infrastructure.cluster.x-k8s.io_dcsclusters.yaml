@@ -103,7 +103,7 @@ spec:
                       image is a container image with keepalived and curl. With `type: internal`, the provider adds a static pod with
                       this image to new control plane machines, which serves the virtual IP address. Defaults to the provider's flag
                       `--load-balancer-image`, except in clusters whose first machine was created without that pod or had its own.
-                      Once the infrastructure is ready, it can be changed, but not added or removed. Ignored with `type: external`.
+                      Once the infrastructure is ready, it can be added or changed, but not removed. Ignored with `type: external`.
                     maxLength: 512
                     pattern: ^[A-Za-z0-9._:/@-]+$
                     type: string
@@ -215,6 +215,8 @@ spec:
             - networkType
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: "`DCSClusterStatus` defines the observed state of a `DCSCluster`."
             properties:
               conditions:
@@ -325,6 +327,12 @@ spec:
                       reported in `conditions`.
                     type: boolean
                 type: object
+              observedGeneration:
+                description: >-
+                  observedGeneration is the generation for which this status was computed, or -1
+                  before the first time.
+                format: int64
+                type: integer
               ready:
                 description: |-
                   ready is true once the site has accepted the login and the endpoint of the API server is known. It then remains

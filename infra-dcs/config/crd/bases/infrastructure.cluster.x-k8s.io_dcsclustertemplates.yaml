@@ -118,7 +118,7 @@ spec:
                               image is a container image with keepalived and curl. With `type: internal`, the provider adds a static pod with
                               this image to new control plane machines, which serves the virtual IP address. Defaults to the provider's flag
                               `--load-balancer-image`, except in clusters whose first machine was created without that pod or had its own.
-                              Once the infrastructure is ready, it can be changed, but not added or removed. Ignored with `type: external`.
+                              Once the infrastructure is ready, it can be added or changed, but not removed. Ignored with `type: external`.
                             maxLength: 512
                             pattern: ^[A-Za-z0-9._:/@-]+$
                             type: string

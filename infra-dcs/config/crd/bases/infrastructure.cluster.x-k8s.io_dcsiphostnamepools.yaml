@@ -56,8 +56,9 @@ spec:
               pool:
                 description: |-
                   pool lists the identities of nodes. Each machine claims a free entry before its VM is created and releases it
-                  after the VM is deleted, so the pool needs at least as many entries as machines. An entry cannot be removed
-                  while a machine holds it. Removing an entry deletes its persistent disks.
+                  after the VM is deleted, so the pool needs at least as many entries as machines. A machine keeps an entry that is
+                  removed until it is deleted. The persistent disks of a removed entry are deleted with their Cluster, or when the
+                  annotation `infrastructure.cluster.x-k8s.io/delete-volumes` of the pool lists their URNs.
                 items:
                   description: |-
                     `PoolEntry` is the identity of one node: its IP address, host name, network and persistent disks. Changes of the
@@ -166,7 +167,7 @@ spec:
                     persistentDisk:
                       description: |-
                         persistentDisk lists disks that survive the VM: when a machine is replaced, they are attached to the VM of the
-                        next machine that claims this entry. Disks can be added, but not removed from an entry. For rollouts that keep
+                        next machine of the same cluster that claims this entry. Disks can be added, but not removed from an entry. For rollouts that keep
                         the data, use `maxSurge: 0`, so that the new machine claims the entry of the old one.
                       items:
                         description: |-
@@ -233,8 +234,8 @@ spec:
                             type: string
                           quantityGB:
                             description: |-
-                              quantityGB is the size of the disk in GB, at least 1. The provider does not resize existing volumes: expand the
-                              volume in DCS first, then set its new size here.
+                              quantityGB is the size of the disk in GB, at least 1. A higher value expands the volume while it is attached to
+                              a VM, and its file system. A volume cannot shrink.
                             minimum: 1
                             type: integer
                           slot:
@@ -275,6 +276,8 @@ spec:
             - pool
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: "`DCSIpHostnamePoolStatus` defines the observed state of a `DCSIpHostnamePool`."
             properties:
               allocations:
@@ -300,7 +303,8 @@ spec:
                       description: |-
                         state is `Free`, `Claimed` by a machine, or `Retained`: the machine was deleted, but the entry becomes free only
                         at `releaseTime` or, without one, its VM may still use the IP address. To free a retained entry, delete the VM,
-                        then add the annotation `infrastructure.cluster.x-k8s.io/release-entries` with the IP address to the pool.
+                        then add the annotation `infrastructure.cluster.x-k8s.io/release-entries` with the URN of the VM or the IP
+                        address to the pool.
                       enum:
                       - Free
                       - Claimed
@@ -381,6 +385,12 @@ spec:
                 type: integer
               free:
                 description: free is the number of entries that machines can claim.
+                type: integer
+              observedGeneration:
+                description: >-
+                  observedGeneration is the generation for which this status was computed, or -1
+                  before the first time.
+                format: int64
                 type: integer
               persistentDiskStatus:
                 description: persistentDiskStatus lists the observed state of each persistent disk.

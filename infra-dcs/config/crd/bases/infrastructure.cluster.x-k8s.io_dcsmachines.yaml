@@ -312,6 +312,8 @@ spec:
             - vmTemplateName
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: "`DCSMachineStatus` defines the observed state of a `DCSMachine`."
             properties:
               additionalNic:
@@ -608,6 +610,12 @@ spec:
                       primary NIC.
                     type: string
                 type: object
+              observedGeneration:
+                description: >-
+                  observedGeneration is the generation for which this status was computed, or -1
+                  before the first time.
+                format: int64
+                type: integer
               ready:
                 description: |-
                   ready is true once the VM has been provisioned. It then remains true; later failures are reported in

@@ -57,8 +57,8 @@ spec:
                 type: integer
               timeoutSeconds:
                 description: |-
-                  timeoutSeconds is the time within which the Machine must become healthy after each restart, at least 30.
-                  Default: 600.
+                  timeoutSeconds is the time within which the Machine must become healthy after each restart, at least 30. A
+                  new failure within this time counts towards `retryLimit`. Default: 600.
                 type: integer
             type: object
           status:

@@ -122,7 +122,7 @@ pub struct LoadBalancer {
     /// image is a container image with keepalived and curl. With `type: internal`, the provider adds a static pod with
     /// this image to new control plane machines, which serves the virtual IP address. Defaults to the provider's flag
     /// `--load-balancer-image`, except in clusters whose first machine was created without that pod or had its own.
-    /// Once the infrastructure is ready, it can be changed, but not added or removed. Ignored with `type: external`.
+    /// Once the infrastructure is ready, it can be added or changed, but not removed. Ignored with `type: external`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = r"^[A-Za-z0-9._:/@-]+$"))]
     pub image: Option<String>,
@@ -174,6 +174,9 @@ pub struct DCSClusterStatus {
     /// defines it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initialization: Option<Initialization>,
+    /// observedGeneration is the generation for which this status was computed, or -1 before the first time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
     /// ready is true once the site has accepted the login and the endpoint of the API server is known. It then remains
     /// true; later failures are reported in `conditions`. Cluster API's v1beta1 contract reads this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]

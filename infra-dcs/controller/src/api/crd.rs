@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cluster_api::{
     crd::{self, Definition},
     ipam,
+    labels::MOVE,
 };
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
@@ -15,22 +16,19 @@ use super::{
     DCSRemediationTemplate, GROUP,
 };
 
-/// Label of objects that `clusterctl move` moves regardless of their owners.
-pub const MOVE: &str = "clusterctl.cluster.x-k8s.io/move";
-
 /// Returns all CRDs, sorted by name.
 pub fn definitions() -> Vec<Value> {
-    let mut pool = definition(&DCSIpHostnamePool::crd());
+    let mut pool = unobserved(definition(&DCSIpHostnamePool::crd()));
     // Pools have no owner, but their claims and disks must be moved with the machines.
     pool["metadata"]["labels"][MOVE] = json!("");
     // Templates for remediation have no owner either.
     let mut remediation_template = definition(&DCSRemediationTemplate::crd());
     remediation_template["metadata"]["labels"][MOVE] = json!("");
     vec![
-        definition(&DCSCluster::crd()),
+        unobserved(definition(&DCSCluster::crd())),
         definition(&DCSClusterTemplate::crd()),
         pool,
-        definition(&DCSMachine::crd()),
+        unobserved(definition(&DCSMachine::crd())),
         definition(&DCSMachineTemplate::crd()),
         definition(&DCSRemediation::crd()),
         remediation_template,
@@ -39,6 +37,13 @@ pub fn definitions() -> Vec<Value> {
 
 fn definition(derived: &CustomResourceDefinition) -> Value {
     Definition::new(derived).contracts(&[("v1beta1", "v1beta1"), ("v1beta2", "v1beta1")]).into_value()
+}
+
+/// Gives new objects a status that shows that they are not reconciled yet. To GitOps tools, one without is healthy.
+fn unobserved(mut definition: Value) -> Value {
+    let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
+    definition
 }
 
 /// Returns the `ClusterRoles` of the manager, of core Cluster API and of the kubeadm control plane provider. The last two
@@ -58,7 +63,11 @@ pub fn roles() -> Vec<Value> {
         crd::rule(&["cluster.x-k8s.io"], &["machines/status"], &["patch"]),
         // Addresses of IPAM providers.
         crd::rule(&[ipam::GROUP], &["ipaddressclaims"], &["create", "delete", "list", "patch", "watch"]),
-        crd::rule(&[ipam::GROUP], &["ipaddresses"], &["get"]),
+        crd::rule(&[ipam::GROUP], &["ipaddresses"], &["list", "watch"]),
+        // API servers that enforce permissions on owner references require it for `blockOwnerDeletion` in claims.
+        crd::rule(&[GROUP], &["dcsmachines/finalizers"], &["update"]),
+        // Whether the API servers of a cluster use its encryption key.
+        crd::rule(&["bootstrap.cluster.x-k8s.io"], &["kubeadmconfigs"], &["get"]),
         // Secrets are only accessed by name: credentials, boot data, cluster CA and encryption keys. `create` is needed
         // for encryption keys, `patch` to restore their owner references and to protect credentials.
         crd::rule(&[""], &["secrets"], &["create", "get", "patch"]),

@@ -71,6 +71,17 @@ pub struct DCSMachineSpec {
     pub vm_urn: Option<String>,
 }
 
+impl DCSMachine {
+    /// Returns whether nothing was done for this machine, and nothing deletes it. A Machine that is deleted before it
+    /// has adopted its `DCSMachine` leaves such an object.
+    pub fn is_stray(&self) -> bool {
+        let metadata = &self.metadata;
+        self.spec.vm_urn.is_none()
+            && metadata.finalizers.as_ref().is_none_or(Vec::is_empty)
+            && metadata.owner_references.as_ref().is_none_or(Vec::is_empty)
+    }
+}
+
 impl DCSMachineSpec {
     /// Returns the time that the guest has to shut down.
     pub fn stop_timeout(&self, default: Duration) -> Duration {
@@ -316,6 +327,9 @@ pub struct DCSMachineStatus {
     /// address that an IPAM provider has assigned. It is empty until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_config: Option<NetworkConfig>,
+    /// observedGeneration is the generation for which this status was computed, or -1 before the first time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
     /// ready is true once the VM has been provisioned. It then remains true; later failures are reported in
     /// `conditions`. Cluster API's v1beta1 contract reads this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -45,8 +45,12 @@ pub const CLUSTER_FINALIZER: &str = "dcscluster.infrastructure.cluster.x-k8s.io"
 pub const POOL_FINALIZER: &str = "dcsiphostnamepool.infrastructure.cluster.x-k8s.io";
 /// Finalizer of the `IPAddressClaim` of a `DCSMachine`. It is removed after the VM is deleted.
 pub const ADDRESS_CLAIM_FINALIZER: &str = "infrastructure.cluster.x-k8s.io/dcsmachine";
-/// Finalizer that the garbage collector adds to objects whose dependents are deleted first.
-const FOREGROUND_DELETION: &str = "foregroundDeletion";
+/// Label of the `IPAddressClaim` of a `DCSMachine`. It selects the claim for the webhook that refuses its deletion.
+pub const ADDRESS_CLAIM_LABEL: &str = "infrastructure.cluster.x-k8s.io/dcs-address";
+/// Type of the condition that an object has while it waits for a user.
+pub const STALLED: &str = "Stalled";
+/// Finalizers of the garbage collector, which it removes when the dependents of an object are deleted or orphaned.
+const COLLECTOR_FINALIZERS: [&str; 2] = ["foregroundDeletion", "orphan"];
 /// Annotation of a Machine or `DCSMachine`. With the value `true`, the VM keeps running and the pool entry remains in
 /// use when the machine is deleted.
 pub const RETAIN_VM: &str = "cpaas.io/retain-vm";
@@ -96,7 +100,7 @@ pub fn provider_finalizer(object: &ObjectMeta) -> Option<&str> {
 /// Returns the finalizers that other components must remove from an object.
 pub fn other_finalizers(object: &ObjectMeta) -> Vec<&str> {
     let finalizers = object.finalizers.iter().flatten().map(String::as_str);
-    finalizers.filter(|finalizer| !is_of_provider(finalizer) && *finalizer != FOREGROUND_DELETION).collect()
+    finalizers.filter(|finalizer| !is_of_provider(finalizer) && !COLLECTOR_FINALIZERS.contains(finalizer)).collect()
 }
 
 fn is_of_provider(finalizer: &str) -> bool {
@@ -119,6 +123,13 @@ pub fn settle_conditions(
     let mut conditions: Vec<_> = updates.into_iter().map(with_details).collect();
     conditions.sort_by(|one, other| one.type_.cmp(&other.type_));
     v1beta1::update_conditions(before, conditions, now)
+}
+
+/// Returns the condition `Stalled`, by which GitOps tools know that waiting does not help. `cause` is a condition that
+/// only a user can resolve.
+pub fn stalled(cause: &ConditionUpdate) -> ConditionUpdate {
+    let message = format!("{}: {}", cause.reason, cause.message.lines().next().unwrap_or_default());
+    ConditionUpdate::new(STALLED, true, "ActionRequired", message)
 }
 
 /// Returns the severity of a condition, for the reasons whose severity the published API documents.
@@ -149,7 +160,7 @@ mod tests {
         {
             assert_eq!(provider_finalizer(&finalizers(&["example.com/backup", own])), Some(own));
         }
-        let others = finalizers(&["example.com/backup", "machine.cluster.x-k8s.io", FOREGROUND_DELETION]);
+        let others = finalizers(&["example.com/backup", "machine.cluster.x-k8s.io", "foregroundDeletion"]);
         assert_eq!(provider_finalizer(&others), None);
         assert_eq!(other_finalizers(&others), ["example.com/backup", "machine.cluster.x-k8s.io"]);
     }

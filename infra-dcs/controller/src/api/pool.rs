@@ -35,8 +35,9 @@ use super::{
 #[serde(rename_all = "camelCase")]
 pub struct DCSIpHostnamePoolSpec {
     /// pool lists the identities of nodes. Each machine claims a free entry before its VM is created and releases it
-    /// after the VM is deleted, so the pool needs at least as many entries as machines. An entry cannot be removed
-    /// while a machine holds it. Removing an entry deletes its persistent disks.
+    /// after the VM is deleted, so the pool needs at least as many entries as machines. A machine keeps an entry that is
+    /// removed until it is deleted. The persistent disks of a removed entry are deleted with their Cluster, or when the
+    /// annotation `infrastructure.cluster.x-k8s.io/delete-volumes` of the pool lists their URNs.
     pub pool: Vec<PoolEntry>,
     /// releaseDelaySeconds is the time for which an entry is not claimed again after its VM was deleted, because caches
     /// in the network may still refer to the old VM. Entries with persistent disks can always be claimed at once.
@@ -91,7 +92,7 @@ pub struct PoolEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mask: Option<String>,
     /// persistentDisk lists disks that survive the VM: when a machine is replaced, they are attached to the VM of the
-    /// next machine that claims this entry. Disks can be added, but not removed from an entry. For rollouts that keep
+    /// next machine of the same cluster that claims this entry. Disks can be added, but not removed from an entry. For rollouts that keep
     /// the data, use `maxSurge: 0`, so that the new machine claims the entry of the old one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub persistent_disk: Vec<PersistentDisk>,
@@ -223,8 +224,8 @@ pub struct PersistentDisk {
     /// provisioning selects how the space of the volume is allocated. Cannot be combined with `isThin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provisioning: Option<Provisioning>,
-    /// quantityGB is the size of the disk in GB, at least 1. The provider does not resize existing volumes: expand the
-    /// volume in DCS first, then set its new size here.
+    /// quantityGB is the size of the disk in GB, at least 1. A higher value expands the volume while it is attached to
+    /// a VM, and its file system. A volume cannot shrink.
     #[serde(rename = "quantityGB")]
     #[schemars(schema_with = "schema::integer_from_1")]
     pub quantity_gb: i64,
@@ -268,6 +269,9 @@ pub struct DCSIpHostnamePoolStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::integer")]
     pub free: Option<i64>,
+    /// observedGeneration is the generation for which this status was computed, or -1 before the first time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
     /// persistentDiskStatus lists the observed state of each persistent disk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub persistent_disk_status: Vec<PersistentDiskStatus>,
@@ -305,7 +309,8 @@ pub struct Allocation {
     pub release_time: Option<Time>,
     /// state is `Free`, `Claimed` by a machine, or `Retained`: the machine was deleted, but the entry becomes free only
     /// at `releaseTime` or, without one, its VM may still use the IP address. To free a retained entry, delete the VM,
-    /// then add the annotation `infrastructure.cluster.x-k8s.io/release-entries` with the IP address to the pool.
+    /// then add the annotation `infrastructure.cluster.x-k8s.io/release-entries` with the URN of the VM or the IP
+    /// address to the pool.
     pub state: AllocationState,
 }
 

@@ -35,8 +35,8 @@ pub struct DCSRemediationSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::integer")]
     pub retry_limit: Option<i64>,
-    /// timeoutSeconds is the time within which the Machine must become healthy after each restart, at least 30.
-    /// Default: 600.
+    /// timeoutSeconds is the time within which the Machine must become healthy after each restart, at least 30. A
+    /// new failure within this time counts towards `retryLimit`. Default: 600.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::integer")]
     pub timeout_seconds: Option<i64>,

@@ -2,12 +2,13 @@
 
 mod load_balancer;
 mod pool_reference;
+mod pool_update;
 mod ratchet;
 pub mod related_objects;
 mod remediation;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
@@ -237,7 +238,11 @@ fn machine_spec(spec: &DCSMachineSpec, path: &str, errors: &mut Errors) -> Vec<S
         errors.add(format!("{path}.resource.type"), "must be \"cluster\"; set a folder in location");
     }
     if let Some(config) = &spec.vm_config {
-        vm_config(config, &format!("{path}.vmConfig"), errors)
+        let mut warnings = vm_config(config, &format!("{path}.vmConfig"), errors);
+        if spec.ip_host_pool_ref.own_pool().is_none() && is_empty(config.dns.as_ref()) {
+            warnings.push(format!("{path}.vmConfig.dns: without it, the nodes of an IPAM pool have no DNS server"));
+        }
+        warnings
     } else {
         errors.add(format!("{path}.vmConfig"), "is required; it sets the CPUs, memory and disks of the VM");
         Vec::new()
@@ -354,7 +359,7 @@ pub fn pool(old: Option<&DCSIpHostnamePool>, new: &DCSIpHostnamePool) -> Validat
     let (errors, mut warnings) = pool_alone(new);
     let mut errors = errors.of_update(new, old, |old| pool_alone(old).0);
     if let Some(old) = old {
-        warnings.extend(pool_update(old, new, &mut errors));
+        warnings.extend(pool_update::validate(old, new, &mut errors));
     }
     let needed = record_size(new);
     if needed > ANNOTATIONS_LIMIT && old.is_none_or(|old| record_size(old) < needed) {
@@ -399,17 +404,6 @@ fn pool_alone(new: &DCSIpHostnamePool) -> (Errors, Vec<String>) {
     (errors, warnings)
 }
 
-/// Validates the deletion of a pool. Claimed entries cause a warning, because they delay the deletion.
-pub fn pool_deletion(old: &DCSIpHostnamePool) -> ValidationResult {
-    let mut held = ip_claims::from_pool(old);
-    held.retain(|_, claim| claim.released_at.is_none());
-    if held.is_empty() {
-        return Ok(Vec::new());
-    }
-    let holders: Vec<_> = held.iter().map(|(ip, claim)| format!("{ip} ({})", claim.machine)).collect();
-    Ok(vec![format!("the pool will be deleted once these entries are released: {}", holders.join(", "))])
-}
-
 fn pool_entry(entry: &PoolEntry, path: &str, errors: &mut Errors) {
     let subnet = address(entry.ip.as_ref(), entry.mask.as_ref(), entry.gateway.as_ref(), path, true, errors);
     ipv6(entry.ipv6.as_ref(), entry.ipv6_gateway.as_ref(), path, errors);
@@ -441,10 +435,13 @@ fn pool_entry(entry: &PoolEntry, path: &str, errors: &mut Errors) {
             );
         }
     }
-    let mut slots = BTreeSet::new();
+    let (mut slots, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for (index, disk) in entry.persistent_disk.iter().enumerate() {
         let at = format!("{path}.persistentDisk[{index}]");
         persistent_disk(disk, &at, errors);
+        if let Some(mounted) = disk.path.as_ref().filter(|mounted| !paths.insert(*mounted)) {
+            errors.add(format!("{at}.path"), format!("{mounted} is the mount point of another disk"));
+        }
         if !slots.insert(disk.slot) {
             errors.add(format!("{at}.slot"), format!("slot {} is used by another disk of the entry", disk.slot));
         }
@@ -532,62 +529,6 @@ fn dns_servers(servers: Option<&String>, path: &str, errors: &mut Errors) {
 fn is_dns_label(name: &str) -> bool {
     let inner = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit() || character == '-';
     (1..=63).contains(&name.len()) && name.chars().all(inner) && !name.starts_with('-') && !name.ends_with('-')
-}
-
-/// Validates the changes of a pool, and returns warnings.
-fn pool_update(old: &DCSIpHostnamePool, new: &DCSIpHostnamePool, errors: &mut Errors) -> Vec<String> {
-    let mut warnings = Vec::new();
-    let held = ip_claims::from_pool(old);
-    let recorded = record::from_pool(old).unwrap_or_default();
-    let after: BTreeMap<&str, (usize, &PoolEntry)> =
-        new.spec.pool.iter().enumerate().map(|(index, entry)| (entry.ip(), (index, entry))).collect();
-    for before in &old.spec.pool {
-        let Some((index, entry)) = after.get(before.ip()) else {
-            if let Some(claim) = held.get(before.ip()).filter(|claim| claim.released_at.is_none()) {
-                errors.add(
-                    "spec.pool",
-                    format!("entry {} is used by DCSMachine {}; delete its Machine first", before.ip(), claim.machine),
-                );
-            }
-            continue;
-        };
-        for disk in &before.persistent_disk {
-            let path = format!("spec.pool[{index}].persistentDisk");
-            let Some(kept) = entry.persistent_disk.iter().find(|kept| kept.slot == disk.slot) else {
-                errors.add(
-                    path,
-                    format!(
-                        "slot {} cannot be removed while its entry exists: its volume would be orphaned",
-                        disk.slot
-                    ),
-                );
-                continue;
-            };
-            let existing =
-                recorded.get(&record::DiskKey::new(before.ip(), disk.slot)).filter(|record| record.volume.is_some());
-            // A wrong size can always be corrected to that of the volume.
-            if let Some(record) = existing
-                && kept.quantity_gb != disk.quantity_gb
-                && u64::try_from(kept.quantity_gb) != Ok(record.size)
-            {
-                let message = format!("slot {}: the volume has {} GiB; expand it in DCS first", disk.slot, record.size);
-                errors.add(format!("{path}.quantityGB"), message);
-            }
-            let store = |disk: &PersistentDisk| (disk.datastore_name.clone(), disk.datastore_cluster_name.clone());
-            if let Some(record) = existing
-                && store(kept) != store(disk)
-            {
-                warnings.push(format!(
-                    "{path}: slot {}: the existing volume stays on {}; VMs still need access to that datastore",
-                    disk.slot, record.datastore
-                ));
-            }
-            if (&kept.format, &kept.options, &kept.pci_type) != (&disk.format, &disk.options, &disk.pci_type) {
-                errors.add(path, format!("format, options and pciType of slot {} cannot be changed", disk.slot));
-            }
-        }
-    }
-    warnings
 }
 
 #[cfg(test)]

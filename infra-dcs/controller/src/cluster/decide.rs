@@ -17,7 +17,7 @@ use kube::ResourceExt;
 
 use super::{ClusterContext, MISSING, SiteState, failure_domains, rule::Role};
 use crate::{
-    api::{DCSCluster, DCSClusterStatus, Initialization, settle_conditions},
+    api::{DCSCluster, DCSClusterStatus, Initialization, settle_conditions, stalled},
     machine::types::CREDENTIALS,
 };
 
@@ -90,24 +90,30 @@ pub(super) fn evaluate_login(result: &LoginResult) -> (ConditionUpdate, Duration
 }
 
 /// Returns a message about the objects that must be deleted before a `DCSCluster`, and the reason of an Event if the
-/// user must act. `pools` are the pools with volumes of the cluster.
+/// user must act. `pools` are the pools with volumes of the cluster, and `is_in_use` is whether its Cluster remains.
 pub(super) fn remaining_objects(
     context: &ClusterContext,
     pools: &BTreeSet<String>,
+    is_in_use: bool,
 ) -> Option<(String, Option<&'static str>)> {
+    if context.machines.is_empty() && pools.is_empty() {
+        return None;
+    }
+    if is_in_use {
+        let message = "the DCSCluster is kept, because its Cluster is not being deleted; to undo the deletion, remove its \
+                       finalizer and apply its manifest again";
+        return Some((message.to_owned(), (!pools.is_empty()).then_some(VOLUMES_KEPT)));
+    }
     if !context.machines.is_empty() {
         let names: Vec<_> = context.machines.iter().map(|machine| machine.name_any()).collect();
         return Some((format!("waiting for the deletion of these DCSMachines: {}", names.join(", ")), None));
     }
-    if pools.is_empty() {
-        return None;
-    }
     let names = pools.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-    if context.cluster.as_ref().is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some()) {
+    if context.cluster.is_some() {
         return Some((format!("waiting until these DCSIpHostnamePools have deleted its volumes: {names}"), None));
     }
     let message = format!(
-        "its persistent volumes are kept, because its Cluster is not being deleted; delete the Cluster, or remove the \
+        "its persistent volumes are kept, because its Cluster is missing; create the Cluster again, or remove the \
          entries with the volumes from these DCSIpHostnamePools: {names}"
     );
     Some((message, Some(VOLUMES_KEPT)))
@@ -130,6 +136,8 @@ pub(super) fn status(
     // in the conditions.
     let ready = before.ready == Some(true)
         || (accepted && domains.is_none() && context.infra.spec.control_plane_endpoint.is_some());
+    let refused = login.filter(|login| login.status == Status::False);
+    let stalled = refused.or(domains.filter(|domains| !ready && domains.status == Status::False)).map(stalled);
     if !conditions.iter().any(|condition| condition.type_ == common::READY) {
         conditions.push(match login.filter(|_| !accepted).or(domains.filter(|_| !ready)) {
             Some(cause) => ConditionUpdate::new(common::READY, false, cause.reason.clone(), cause.message.clone()),
@@ -137,12 +145,14 @@ pub(super) fn status(
             None => ConditionUpdate::new(common::READY, false, "Provisioning", "connecting to the DCS site"),
         });
     }
+    conditions.extend(stalled);
     conditions.push(paused::condition(context.cluster.as_deref(), &context.infra.metadata));
     DCSClusterStatus {
         conditions: settle_conditions(&before.conditions, conditions, context.infra.metadata.generation, now),
         control_plane_ha: site.rule,
         failure_domains: site.failure_domains,
         initialization: ready.then_some(Initialization { provisioned: Some(true) }),
+        observed_generation: context.infra.metadata.generation,
         ready: Some(ready),
     }
 }

@@ -22,7 +22,7 @@ use manager::{
 
 pub use act::EFFECTS;
 pub use decide::{EVENTS, is_external};
-pub use rule::{Role, control_plane_rule};
+pub use rule::{Role, TAKEN_OVER, control_plane_rule};
 pub use watches::{map_cluster, register};
 
 use crate::{
@@ -114,13 +114,15 @@ impl ClusterReconciler {
         }
         let pools = self.caches.pools.all();
         let pools = disks::pools_with_volumes_of(pools.iter().map(AsRef::as_ref), &context.infra);
-        if let Some((message, event)) = decide::remaining_objects(context, &pools) {
+        let is_in_use = context.cluster.as_ref().is_some_and(|cluster| !cluster.is_deleting());
+        if let Some((message, event)) = decide::remaining_objects(context, &pools, is_in_use) {
             if let Some(reason) = event {
                 self.emit_warning(context, "Deleting", reason, &message).await;
             }
             // Machines and disks wait while the login fails, and only this controller retries it.
             let login = self.log_in(context).await?;
-            let conditions = vec![login.condition, ConditionUpdate::new(types::READY, false, "Deleting", message)];
+            let reason = if is_in_use { "InUse" } else { "Deleting" };
+            let conditions = vec![login.condition, ConditionUpdate::new(types::READY, false, reason, message)];
             self.update_status(context, conditions, current_state(context)).await?;
             return Ok(Outcome::Requeue(MISSING));
         }
@@ -161,6 +163,13 @@ impl Reconciler for ClusterReconciler {
             return self.delete(&context).await;
         }
         if context.cluster.is_none() {
+            let waiting = ConditionUpdate::new(
+                types::READY,
+                false,
+                "WaitingForCluster",
+                "waiting for a Cluster to own this DCSCluster",
+            );
+            self.update_status(&context, vec![waiting], current_state(&context)).await?;
             return Ok(Outcome::AwaitChange);
         }
         if !context.infra.finalizers().iter().any(|finalizer| finalizer == CLUSTER_FINALIZER) {

@@ -16,11 +16,14 @@ use crate::{
 impl ClusterReconciler {
     pub(super) fn observe(&self, infra: Arc<DCSCluster>) -> ClusterContext {
         let key = ObjectKey::of(&*infra);
-        let cluster = owner::of_kind(&infra.metadata, CORE, "Cluster")
-            .and_then(|owner| self.caches.clusters.get(&key.with_name(&owner.name)));
+        // A deletion must find the machines of the Cluster also if the owner reference is missing.
+        let is_related =
+            owner::of_kind(&infra.metadata, CORE, "Cluster").is_some() || infra.metadata.deletion_timestamp.is_some();
+        let cluster = is_related.then(|| self.caches.cluster_of_infra(&infra)).flatten();
         let name = infra.labels().get(labels::CLUSTER_NAME).cloned();
         let name = name.or_else(|| cluster.as_ref().map(|cluster| cluster.name_any()));
-        let machines = name.map(|name| self.caches.machines_of_cluster(&key.with_name(name))).unwrap_or_default();
+        let mut machines = name.map(|name| self.caches.machines_of_cluster(&key.with_name(name))).unwrap_or_default();
+        machines.retain(|machine| !machine.is_stray());
         ClusterContext { key, infra, cluster, machines }
     }
 

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Annotation of a `DCSCluster` with the name of rules that were taken over from another implementation of this API.
-pub(super) const TAKEN_OVER: &str = "infrastructure.cluster.x-k8s.io/dcs-rule-name";
+pub const TAKEN_OVER: &str = "infrastructure.cluster.x-k8s.io/dcs-rule-name";
 /// Maximum length of a rule's name.
 const NAME_LIMIT: usize = 255;
 /// Delay before the next attempt after the site refused a change.
@@ -65,7 +65,8 @@ pub(super) struct RuleOutcome {
 }
 
 impl Role {
-    pub(super) const ALL: [Self; 2] = [Self::ControlPlane, Self::Workers];
+    /// All roles.
+    pub const ALL: [Self; 2] = [Self::ControlPlane, Self::Workers];
 
     /// Annotation of a `DCSCluster` with the rules that may exist, as a JSON list. It is written before the rules. Unlike
     /// the status, it survives `clusterctl move`.

@@ -3,19 +3,20 @@
 use dcs_proto::{MachineError, error::Reason, v1};
 use kube::ResourceExt;
 use manager::{ObjectKey, ReconcileError, fault};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
     DiskReconciler, Planned,
     decide::Call,
     observe::{Disk, Readings},
     outcome::{Answer, after_call},
-    record::{self, ANNOTATION, DiskRecords, RECREATE},
+    record::{self, ANNOTATION, DiskRecords},
     sequence::bus_of,
 };
 use crate::{
     api::{DCSIpHostnamePool, POOL_FINALIZER},
     machine::{placement_request, provisioning},
+    requests::{self, RECREATE_VOLUMES, SERVED},
     site::Site,
 };
 
@@ -25,9 +26,12 @@ pub const EFFECTS: &[&str] = &[
     "disks-create",
     "disks-adopt",
     "disks-attach",
+    "disks-mark",
+    "disks-grow",
     "disks-detach",
     "disks-delete",
     "disks-record-outcome",
+    "disks-remove-request",
 ];
 
 impl DiskReconciler {
@@ -45,17 +49,17 @@ impl DiskReconciler {
             .iter()
             .filter_map(|planned| Some((planned.disk.key.clone(), planned.plan.record.clone()?)))
             .collect();
-        let is_requested = pool.annotations().contains_key(RECREATE);
-        // Remove the annotation once the request was carried out. Keep it while the site is unavailable.
-        let is_complete = planned.iter().all(|planned| !planned.disk.recreate || planned.plan.error.is_none());
+        // A request remains pending while the site is unavailable.
+        let is_carried_out = |planned: &Planned| !planned.disk.recreate || planned.plan.error.is_none();
+        let is_served = requests::has_changed(pool, RECREATE_VOLUMES) && planned.iter().all(is_carried_out);
         // Records that were taken over are not in the annotation yet.
         let is_recorded = after == *before && (after.is_empty() || pool.annotations().contains_key(ANNOTATION));
-        if is_recorded && !(is_requested && is_complete) {
+        if is_recorded && !is_served {
             return Ok(None);
         }
         let mut annotations = json!({ANNOTATION: record::to_annotation(&after)});
-        if is_requested && is_complete {
-            annotations[RECREATE] = Value::Null;
+        if is_served {
+            annotations[SERVED] = requests::record(pool, RECREATE_VOLUMES);
         }
         let mut patch = json!({"metadata": {"annotations": annotations}});
         let protected = pool.finalizers().iter().any(|finalizer| finalizer == POOL_FINALIZER);
@@ -65,6 +69,12 @@ impl DiskReconciler {
             patch["metadata"]["finalizers"] = json!(finalizers);
         }
         let written = fault::around("disks-record", self.writer.merge(pool, patch)).await?;
+        if let Some(annotations) = requests::removal(&written, RECREATE_VOLUMES).filter(|_| is_served) {
+            let patch = json!({"metadata": {"uid": pool.uid(), "annotations": annotations}});
+            let key = ObjectKey::of(pool);
+            let removed = self.writer.merge_unchecked::<DCSIpHostnamePool>(&key, &patch);
+            fault::around("disks-remove-request", removed).await?;
+        }
         Ok(Some((written, after)))
     }
 
@@ -130,6 +140,22 @@ impl DiskReconciler {
                     async move { client.attach_volume(request).await }
                 });
                 fault::around("disks-attach", attached).await
+            }
+            Call::Mark { volume, .. } => {
+                let marked = site.call(|mut client, session| {
+                    let request = v1::MarkVolumeRequest { session, urn: volume.clone(), owner: Some(owner.clone()) };
+                    async move { client.mark_volume(request).await }
+                });
+                fault::around("disks-mark", marked).await
+            }
+            Call::Grow { volume, vm, gib } => {
+                let grown = site.call(|mut client, session| {
+                    let (machine_urn, volume_urn, size_gib) = (vm.clone(), volume.clone(), *gib);
+                    let request =
+                        v1::GrowDiskRequest { session, machine_urn, volume_urn, size_gib, ..Default::default() };
+                    async move { client.grow_disk(request).await }
+                });
+                fault::around("disks-grow", grown).await
             }
             Call::Detach { volume, vm } => {
                 let desired = v1::DetachVolumeRequest {

@@ -4,7 +4,7 @@
 //!            claimed          volume is usable         VM created
 //! (no disk) ────────► Creating ──────────► Available ──────────► Attaching ──► Attached
 //!                                           ▲    │                                 │ machine deleted,
-//!                                           │    │ entry, pool or cluster deleted, │ VM stopped
+//!                                           │    │ Cluster deleted or user request │ VM stopped
 //!                                           │    ▼ and the entry is not claimed    ▼
 //!                                           │  Deleting ──► (no disk)          Detaching
 //!                                           └──────────────────────────────────────┘
@@ -16,7 +16,8 @@
 //! The pool controller keeps the records and calls the site. The machine controller requests transitions in its own
 //! record ([`crate::machine::DiskRequest`]) and checks the preconditions in [`readiness`]: a VM is not created before
 //! its disks exist, not started before they are attached, and not deleted before they are detached. A disk is never
-//! attached while another VM may use it, and never deleted while its entry is claimed.
+//! attached while another VM may use it, and never deleted while its entry is claimed. While its Cluster exists, it is
+//! only deleted by a request that names its volume.
 
 mod act;
 pub mod decide;
@@ -109,7 +110,8 @@ impl DiskReconciler {
 
 /// Returns the VM on which a plan starts a task. A site runs one task per VM at a time.
 fn vm_of_call(plan: &Plan) -> Option<String> {
-    let moving = matches!(plan.phase, Some(DiskPhase::Attaching | DiskPhase::Detaching));
+    let moving = matches!(plan.phase, Some(DiskPhase::Attaching | DiskPhase::Detaching))
+        || matches!(plan.call, Some(decide::Call::Grow { .. }));
     plan.record.as_ref().filter(|_| moving).and_then(|record| record.vm.clone())
 }
 

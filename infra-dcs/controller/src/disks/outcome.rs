@@ -23,6 +23,9 @@ pub fn after_call(record: &DiskRecord, call: &Call, answer: &Answer, now: Timest
             let failure = Failure { message: message.to_owned(), until: after(now, USER_DELAY), grave: true };
             DiskRecord { foreign: false, failure: Some(failure), ..record }
         }
+        // A mark is written once: a site that refuses it or does not store it would do so again.
+        (Call::Mark { .. }, Err(error)) if !refused(error, now).grave => record,
+        (Call::Mark { management, .. }, _) => DiskRecord { marked_for: management.clone(), ..record },
         (_, Ok(task)) => DiskRecord { task: task_of(task, work_of(call), now), failure: None, ..record },
         // The volume may exist although the call failed. The recorded attempt makes the next reconciles search for it.
         (Call::Create, Err(error)) if is_uncertain(error.reason) => record,
@@ -67,7 +70,8 @@ fn refused(error: &MachineError, now: Timestamp) -> Failure {
 
 fn work_of(call: &Call) -> Work {
     match call {
-        Call::Create | Call::Adopt(_) => Work::Create,
+        Call::Create | Call::Adopt(_) | Call::Mark { .. } => Work::Create,
+        Call::Grow { .. } => Work::Grow,
         Call::Attach { .. } => Work::Attach,
         Call::Detach { .. } => Work::Detach,
         Call::Delete(_) => Work::Delete,

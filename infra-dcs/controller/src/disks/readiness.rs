@@ -24,16 +24,24 @@ pub fn has_disks(pool: &DCSIpHostnamePool, ip: &str) -> bool {
     !declared(pool, ip).is_empty()
 }
 
+/// Returns whether the pool records volumes of an entry, which may have been removed.
+pub fn had_disks(pool: &DCSIpHostnamePool, ip: &str) -> bool {
+    record::from_pool(pool)
+        .is_ok_and(|records| records.iter().any(|(key, record)| key.ip == ip && record.volume.is_some()))
+}
+
 /// Checks that all disks of the entry exist and are detached, before the VM is created.
 pub fn check_before_creation(pool: &DCSIpHostnamePool, ip: &str) -> Option<NotReady> {
     find_unready(pool, ip, |status| status.phase == Some(DiskPhase::Available))
 }
 
-/// Checks that all disks of the entry are attached to the VM, before its first start. `vm` must be read from the site,
-/// not from a cache.
+/// Checks that all disks of the entry are attached to the VM and have their size, before its first start. `vm` must be
+/// read from the site, not from a cache.
 pub fn check_before_start(pool: &DCSIpHostnamePool, ip: &str, vm: &v1::Machine) -> Option<NotReady> {
     find_unready(pool, ip, |status| {
-        let has = |urn: &String| vm.disks.iter().any(|disk| disk.volume_urn == *urn);
+        let slot = declared(pool, ip).iter().find(|disk| disk.slot == status.slot);
+        let size = slot.map_or(0, PersistentDisk::size_gib);
+        let has = |urn: &String| vm.disks.iter().any(|disk| disk.volume_urn == *urn && disk.size_gib >= size);
         status.phase == Some(DiskPhase::Attached) && status.volume_urn.as_ref().is_some_and(has)
     })
 }
@@ -132,11 +140,17 @@ fn find_unready(pool: &DCSIpHostnamePool, ip: &str, fits: impl Fn(&PersistentDis
         Some(DiskPhase::Error) => "DiskError",
         Some(DiskPhase::Attaching | DiskPhase::Available) => "Attaching",
         Some(DiskPhase::Detaching) => "Detaching",
+        Some(DiskPhase::Attached) if is_growing(pool, ip, disk) => "Attaching",
         Some(DiskPhase::Attached) => "AttachedElsewhere",
         Some(DiskPhase::Deleting) => "Deleting",
         Some(DiskPhase::Creating) | None => "Creating",
     };
     Some((reason, describe(pool, ip, disk)))
+}
+
+fn is_growing(pool: &DCSIpHostnamePool, ip: &str, disk: &PersistentDisk) -> bool {
+    let records = record::from_pool(pool).unwrap_or_default();
+    records.get(&DiskKey::new(ip, disk.slot)).is_some_and(|record| record.size < disk.size_gib())
 }
 
 fn describe(pool: &DCSIpHostnamePool, ip: &str, disk: &PersistentDisk) -> String {

@@ -16,8 +16,6 @@ use crate::{
 
 /// Annotation with the records.
 pub const ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-disks";
-/// Annotation with which users request empty replacements for lost volumes: `ip/slot`, separated by commas.
-pub const RECREATE: &str = "infrastructure.cluster.x-k8s.io/recreate-volumes";
 
 /// Identifies a disk in its pool.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -114,6 +112,9 @@ pub struct DiskRecord {
     /// Whether the volume is being deleted. It is recorded before the call and never reset.
     #[serde(skip_serializing_if = "is_false")]
     pub ending: bool,
+    /// Management cluster for which the owner mark was written again.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub marked_for: String,
     /// Time at which the disk was last detached.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub freed: Option<Timestamp>,
@@ -123,6 +124,13 @@ pub struct DiskRecord {
     /// Last failure, until an operation succeeds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Failure>,
+}
+
+impl DiskRecord {
+    /// Returns whether the disk has or may have a volume of another `DCSCluster`.
+    pub fn is_of_other_than(&self, cluster: &str) -> bool {
+        !self.cluster.is_empty() && self.cluster != cluster && (self.volume.is_some() || self.attempt.is_some())
+    }
 }
 
 /// A call that creates a volume.
@@ -140,6 +148,8 @@ pub enum Work {
     Create,
     /// Attach the volume.
     Attach,
+    /// Expand the volume.
+    Grow,
     /// Detach the volume.
     Detach,
     /// Delete the volume.

@@ -12,9 +12,12 @@ use super::{
     readiness::CONDITION,
     record::{DiskKey, DiskRecord, DiskRecords},
 };
-use crate::api::{
-    DCSIpHostnamePool,
-    pool::{DiskPhase, PersistentDiskStatus},
+use crate::{
+    api::{
+        DCSIpHostnamePool,
+        pool::{DiskPhase, PersistentDiskStatus},
+    },
+    requests::DELETE_VOLUMES,
 };
 
 /// Maximum number of disks that a message lists by name.
@@ -31,6 +34,8 @@ pub struct PoolDisksStatus {
     pub requeue_after: Option<Duration>,
     /// Number of disks that still have a record.
     pub record_count: usize,
+    /// URNs of the volumes that are kept although their entry or pool was deleted.
+    pub kept: Vec<String>,
 }
 
 impl PoolDisksStatus {
@@ -41,6 +46,7 @@ impl PoolDisksStatus {
             condition: Some(ConditionUpdate::new(CONDITION, false, "RecordUnreadable", message)),
             requeue_after: None,
             record_count: 1,
+            kept: Vec::new(),
         }
     }
 
@@ -59,8 +65,13 @@ impl PoolDisksStatus {
             let known = before.iter().find(|known| known.ip == disk.key.ip && known.slot == disk.key.slot);
             let record = records.get(&disk.key).or(plan.record.as_ref()).cloned().unwrap_or_default();
             let path = disk.declared.as_ref().and_then(|declared| declared.path.clone());
+            let kept = record.volume.as_ref().filter(|_| disk.is_kept && !record.ending);
+            let advice = |urn| {
+                format!("the volume is kept for its Cluster; to delete it, set annotation {DELETE_VOLUMES} to {urn}")
+            };
+            result.kept.extend(kept.cloned());
             result.statuses.push(PersistentDiskStatus {
-                last_error: plan.error.clone(),
+                last_error: plan.error.clone().or_else(|| kept.map(advice)),
                 last_transition_time: known
                     .filter(|known| known.phase == Some(phase))
                     .and_then(|known| known.last_transition_time.clone())

@@ -119,6 +119,12 @@ fn change_file(file: &mut Value, changes: &Changes<'_>) -> Result<(), RenderErro
     Ok(())
 }
 
+/// Returns whether a document writes a file.
+pub(super) fn has_file(value: &[u8], path: &str) -> bool {
+    let document: Value = serde_saphyr::from_str(&String::from_utf8_lossy(value)).unwrap_or_default();
+    document["write_files"].as_array().into_iter().flatten().any(|file| file["path"] == path)
+}
+
 /// Returns the paths and contents of all text files, and the commands. Returns nothing if the document is invalid.
 pub(super) fn texts(value: &[u8]) -> Vec<(String, String)> {
     let document: Value = serde_saphyr::from_str(&String::from_utf8_lossy(value)).unwrap_or_default();

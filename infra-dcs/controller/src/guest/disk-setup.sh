@@ -13,6 +13,7 @@ STATE=/etc/disk-setup.d/@INSTANCE@
 # Services that were stopped and have yet to be started again.
 STOPPED=/run/disk-setup.stopped
 STAGING=/run/disk-setup.mount
+RESIZE_RULE=/etc/udev/rules.d/90-disk-setup.rules
 SYSFS=/sys/dev/block
 # Start of the labels of persistent file systems.
 PERSISTENT=@LABEL@
@@ -320,6 +321,18 @@ add_to_fstab() {
   sync /etc/fstab
 }
 
+# $1 disk. Grows a persistent file system to the size of its volume, now and whenever the kernel reports a new size.
+grow() {
+  [ "${ROLE[$1]}" = new ] || [ "${ROLE[$1]}" = used ] || return 0
+  case $(tag_of "${DEVICE[$1]}" TYPE) in
+    ext?) resize2fs "${DEVICE[$1]}" ;;
+    xfs) xfs_growfs "${TARGET[$1]}" ;;
+    btrfs) btrfs filesystem resize max "${TARGET[$1]}" ;;
+  esac > /dev/null 2>&1 || log "cannot grow the file system on disk $1 (${DEVICE[$1]})"
+  mkdir -p "${RESIZE_RULE%/*}"
+  echo 'SUBSYSTEM=="block", ENV{RESIZE}=="1", RUN+="/usr/bin/systemd-run --no-block /etc/disk-setup.sh"' > "$RESIZE_RULE"
+}
+
 set_up_disk() {
   local disk=$1 path=$6 options=$8
   shift 8
@@ -332,6 +345,7 @@ set_up_disk() {
   fi
   # A disk without this file was mounted by the user, who then also mounts it at later boots.
   if [ -e "$STATE/$disk.done" ]; then add_to_fstab "$disk" "$options"; fi
+  grow "$disk"
   log "disk $disk (${DEVICE[disk]}) is mounted at $path"
 }
 

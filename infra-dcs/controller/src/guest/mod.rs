@@ -109,6 +109,8 @@ pub struct Input<'a> {
     pub instance: &'a str,
     /// Host name of the guest.
     pub hostname: &'a str,
+    /// Name of the failure domain; empty without one.
+    pub failure_domain: &'a str,
     /// The claimed pool entry.
     pub network: &'a NetworkConfig,
     /// NICs of the VM.
@@ -117,7 +119,7 @@ pub struct Input<'a> {
     pub disks: &'a [Disk],
     /// Serving certificate of the kubelet; `None` if the cluster has an external CA.
     pub kubelet: Option<&'a KubeletCertificate>,
-    /// Encryption configuration; only for control plane machines.
+    /// Encryption configuration of a control plane machine. It replaces one in the boot data.
     pub encryption: Option<&'a str>,
     /// Load balancer of the cluster; only for control plane machines.
     pub load_balancer: Option<&'a LoadBalancer>,
@@ -177,9 +179,10 @@ pub fn render(input: &Input<'_>) -> Result<BootData, RenderError> {
     let nics = network::nics(input.network, input.nics)?;
     let provider_id = provider_id(input.machine);
     let ip = input.network.ip.as_deref().unwrap_or_default();
+    let zone = label_value(input.failure_domain);
     let changes = Changes {
         files: additions(input, &nics),
-        tokens: &[("PROVIDER_ID", &provider_id), ("NODE_IP", ip)],
+        tokens: &[("PROVIDER_ID", &provider_id), ("NODE_IP", ip), ("FAILURE_DOMAIN_LABEL", &zone)],
         advertised: (nics.len() > 1).then_some(ip),
     };
     let (user_data, network_data) = match input.format {
@@ -192,6 +195,27 @@ pub fn render(input: &Input<'_>) -> Result<BootData, RenderError> {
         BootMediaLayout::ConfigDrive => cloud::meta_data(input.instance, input.hostname)?,
     };
     Ok(BootData { layout, user_data, meta_data, network_data })
+}
+
+/// Returns the encryption configuration in boot data, if it has one. The text is empty if the guest fetches it.
+pub fn encryption_file(format: Format, value: &[u8]) -> Option<Zeroizing<String>> {
+    let (has_file, texts) = match format {
+        Format::Ignition => (::ignition::parse(value).ok()?.file(ENCRYPTION_PATH).is_some(), ignition::texts(value)),
+        Format::CloudConfig => (cloud::has_file(value, ENCRYPTION_PATH), cloud::texts(value)),
+    };
+    let text = texts.into_iter().rfind(|(path, _)| path == ENCRYPTION_PATH).map(|(_, text)| text);
+    has_file.then(|| Zeroizing::new(text.unwrap_or_default()))
+}
+
+/// Returns the name of a failure domain as the value of a label. Other names become a hash, so that they remain different.
+fn label_value(name: &str) -> String {
+    let is_inner = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    let is_trimmed = name.trim_matches(['-', '_', '.']) == name;
+    if name.len() <= 63 && name.chars().all(is_inner) && is_trimmed {
+        return name.to_owned();
+    }
+    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
+    format!("zone-{}", hex::encode(&hash.as_ref()[..4]))
 }
 
 /// Returns the provider ID of a machine. The kubelet sets the same ID on the Node.
@@ -223,7 +247,7 @@ fn additions(input: &Input<'_>, nics: &[network::Nic]) -> Vec<Addition> {
         files.extend([certificate, key].map(|file| Addition { yields: true, ..file }));
     }
     if let Some(encryption) = input.encryption {
-        files.push(Addition { yields: true, ..Addition::at(ENCRYPTION_PATH, encryption, 0o600) });
+        files.push(Addition::at(ENCRYPTION_PATH, encryption, 0o600));
     }
     files.extend(input.load_balancer.into_iter().flat_map(virtual_address::files));
     files

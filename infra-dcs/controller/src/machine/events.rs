@@ -8,6 +8,8 @@ use super::status;
 manager::event_reasons! {
     /// The VM is created in a datastore that has little free space left.
     DATASTORE_ALMOST_FULL = "DatastoreAlmostFull";
+    /// A volume that others had attached to the VM was detached and kept before the VM was deleted.
+    VOLUME_DETACHED = "VolumeDetached";
     /// The VM was kept because of the annotation `cpaas.io/retain-vm`, and its address remains in use.
     VM_RETAINED = "VMRetained";
 }
@@ -18,12 +20,15 @@ pub const REPORTED: &[(&str, &[&str])] = &[
     (
         "Preparing",
         &[
+            "AddressDiffers",
             "AddressUnknown",
             "CredentialsInvalid",
             "CredentialsMissing",
             "DCSClusterNotFound",
             "DuplicateIP",
+            "EntryRemoved",
             "IPAMNotInstalled",
+            "IPAddressChanged",
             "IPAddressClaimConflict",
             "IPAddressClaimDeleted",
             "IPAddressClaimFailed",
@@ -57,8 +62,10 @@ pub const REPORTED: &[(&str, &[&str])] = &[
         "Booting",
         &[
             "BootFailed",
+            "BootMediumRemains",
             "BootstrapRenderError",
             "DatastoreNotUploadable",
+            "EncryptionKeyChanged",
             "EncryptionKeyMissing",
             "HostUploadUnreachable",
             "NodeNotJoined",
@@ -82,8 +89,26 @@ pub const REPORTED: &[(&str, &[&str])] = &[
             "VMStopped",
         ],
     ),
-    ("Stopping", &["ForcedStop", "VMMidTransition"]),
+    ("Stopping", &["ForcedStop", "InUse", "VMMidTransition"]),
 ];
+
+/// Reported reasons that can end without a user. A pool is also exhausted while a rollout waits for an entry.
+const PASSING: [&str; 8] = [
+    "AddressUnknown",
+    "CreateFailed",
+    "IPPoolExhausted",
+    "NodeNotJoined",
+    "PlacementStalled",
+    "Restarting",
+    "VMMidTransition",
+    "Conflict",
+];
+
+/// Returns whether a condition reports a problem that only a user can solve.
+pub(super) fn needs_user(condition: &ConditionUpdate) -> bool {
+    let reason = condition.reason.as_str();
+    !PASSING.contains(&reason) && REPORTED.iter().any(|(_, reasons)| reasons.contains(&reason))
+}
 
 /// A warning Event.
 #[derive(Debug, PartialEq, Eq)]

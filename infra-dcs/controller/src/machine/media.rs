@@ -46,6 +46,15 @@ pub(super) fn removed(media: Media, now: Timestamp) -> Media {
     Media { detached: true, deleted: true, until: media.until.filter(|until| now < *until), ..media }
 }
 
+/// Describes a boot medium that could not be found for its deletion.
+pub(super) fn describe_remaining(media: &Media) -> String {
+    format!(
+        "the boot medium {} has credentials of the cluster and may still exist, because the site does not list files or \
+         the share is not mounted; delete it yourself",
+        media.path
+    )
+}
+
 /// The next action to delete a boot medium permanently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MediaDeletion {

@@ -4,6 +4,7 @@
 //! data that it needs from the site, `act` carries the step out and records it, and `status` reports the result.
 
 mod act;
+mod addresses;
 mod console;
 mod decide;
 mod events;
@@ -19,13 +20,14 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod vm_cache;
+mod volumes;
 mod watches;
 
 use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions::ConditionUpdate,
-    ipam::IPAddressClaim,
+    ipam::{IPAddress, IPAddressClaim},
     labels, paused,
     v1beta2::{Cluster, Machine},
 };
@@ -35,9 +37,10 @@ use manager::{
     random::Random, secrets::SecretCache,
 };
 
-pub use act::{EFFECTS, has_encryption};
+pub use act::EFFECTS;
+pub use addresses::nics;
 use decide::{Plan, Step};
-pub use decide::{duplicate_ip, types};
+pub use decide::{duplicate_ip, protects_address, types};
 pub use events::{EVENTS, REPORTED};
 pub use permits::is_queued;
 use pool_changes::PoolChanges;
@@ -82,6 +85,7 @@ struct MachineContext {
     infra: Option<Arc<DCSCluster>>,
     pool: Option<Arc<DCSIpHostnamePool>>,
     address_claim: Option<Arc<IPAddressClaim>>,
+    address: Option<Arc<IPAddress>>,
 }
 
 impl MachineContext {
@@ -97,6 +101,10 @@ impl MachineContext {
     /// Returns the failure domain of the owner Machine, which is the name of a compute cluster.
     fn failure_domain(&self) -> Option<&str> {
         self.owner.as_deref().map(|owner| owner.spec.failure_domain.as_str()).filter(|name| !name.is_empty())
+    }
+
+    fn infra_name(&self) -> &str {
+        self.infra.as_ref().and_then(|infra| infra.metadata.name.as_deref()).unwrap_or_default()
     }
 
     fn cluster_name(&self) -> Option<String> {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cluster_api::ipam::IPAddress;
 use dcs_proto::{MachineError, v1};
 use kube::ResourceExt;
 use manager::{ErrorCategory, ObjectKey, ReconcileError, secrets};
@@ -30,7 +29,9 @@ impl MachineReconciler {
         let pool = machine.spec.ip_host_pool_ref.own_pool();
         let address_claim = if pool.is_none() { self.caches.address_claims.get(&key) } else { None };
         let pool = pool.and_then(|pool| self.caches.pools.get(&key.with_name(pool)));
-        MachineContext { key, machine, record, owner, cluster, infra, pool, address_claim }
+        let address =
+            address_claim.as_ref().and_then(|claim| self.caches.addresses.get(&key.with_name(claim.address()?)));
+        MachineContext { key, machine, record, owner, cluster, infra, pool, address_claim, address }
     }
 
     /// Returns the addresses that other machines of the pool use, if this one has yet to choose an entry.
@@ -54,7 +55,12 @@ impl MachineReconciler {
 
     /// Decides on the next step and reads the facts from the site that the decision needs.
     pub(super) async fn decide(&self, context: &MachineContext) -> Result<Plan, ReconcileError> {
+        let management_cluster = self.management.uid().await?;
+        let is_placed = context.machine.spec.vm_urn.is_none() && context.record.placement.is_some();
+        let infra = context.infra.as_deref().filter(|_| is_placed);
         let mut facts = Facts {
+            management_cluster: &management_cluster,
+            conflict: infra.and_then(|infra| self.caches.find_conflict(&context.machine, infra)),
             machine: &context.machine,
             record: &context.record,
             owner: context.owner.as_deref(),
@@ -74,7 +80,7 @@ impl MachineReconciler {
             task: Reading::Unread,
             console: Reading::Unread,
             boot_digest: Reading::Unread,
-            address: Reading::Unread,
+            address: context.address.as_ref().map(|address| &address.spec),
         };
         let mut is_cached = false;
         for _ in 0..MAX_READS {
@@ -98,12 +104,6 @@ impl MachineReconciler {
     async fn read(&self, context: &MachineContext, fact: Fact, facts: &mut Facts<'_>) -> Result<(), ReconcileError> {
         if fact == Fact::BootData {
             facts.boot_digest = Reading::Known(self.boot_digest(context).await?);
-            return Ok(());
-        }
-        if fact == Fact::Address {
-            let name = context.address_claim.as_ref().and_then(|claim| claim.address()).unwrap_or_default();
-            let address = self.writer.api::<IPAddress>(&context.key.namespace).get_opt(name).await?;
-            facts.address = Reading::Known(address.map(|address| address.spec));
             return Ok(());
         }
         let site = self.site(context).await?.map_err(|(condition, _)| ReadError::Unavailable(condition));
@@ -131,7 +131,7 @@ impl MachineReconciler {
                     .await
                     .into();
             }
-            Fact::BootData | Fact::Address => {}
+            Fact::BootData => {}
         }
         Ok(())
     }

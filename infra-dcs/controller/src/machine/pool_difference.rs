@@ -46,10 +46,15 @@ impl<'a> PoolDifference<'a> {
             entries.machines.contains(&machine.name_any())
                 || record.ip().map_or(entries.has_unused || is_deleting, |ip| entries.addresses.contains(ip))
         };
-        // Provisioned machines only report the state of their disks.
+        // Provisioned machines only report the state of their disks, and changes of their entry.
+        let entry = |pool: &'a DCSIpHostnamePool| pool.spec.pool.iter().find(|entry| Some(entry.ip()) == record.ip());
+        let is_reported = || self.old.and_then(entry) != entry(self.new);
         let disks = |pool| record.ip().and_then(|ip| readiness::condition(pool, ip, machine.spec.vm_urn.as_deref()));
         self.entries.as_ref().is_none_or(is_changed)
-            && (machine.spec.provider_id.is_none() || is_deleting || disks(self.old) != disks(Some(self.new)))
+            && (machine.spec.provider_id.is_none()
+                || is_deleting
+                || is_reported()
+                || disks(self.old) != disks(Some(self.new)))
     }
 }
 

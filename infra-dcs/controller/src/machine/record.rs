@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     api::{DCSMachine, machine::NetworkConfig},
+    encryption::KeysInUse,
     record,
 };
 
@@ -29,6 +30,12 @@ pub struct MachineRecord {
     /// Boot medium of the VM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media: Option<Media>,
+    /// URNs of the volumes that were created with the VM. Only these are deleted with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
+    /// Management cluster for which the owner mark of the VM was written again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub marked_for: Option<String>,
     /// Whether the VM has been moved into its folder.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub moved: bool,
@@ -57,6 +64,9 @@ pub struct MachineRecord {
 pub struct Restart {
     /// Time of the request, which identifies it.
     pub requested_at: Timestamp,
+    /// Number of restarts in a row, including this one; 0 if it is unknown.
+    #[serde(default)]
+    pub number: u32,
     /// Time at which the VM was running again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<Timestamp>,
@@ -163,6 +173,12 @@ pub struct Media {
     /// Whether the file has been deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
+    /// Whether the file could not be found for its deletion, and may still exist.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remains: bool,
+    /// Encryption keys in the boot data of a control plane machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<KeysInUse>,
     /// Time until which an upload whose response was lost may create the file again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
@@ -200,6 +216,8 @@ pub enum Work {
     PowerOff,
     /// Restart the VM with its boot medium.
     Reset,
+    /// Detach a volume that was not created for the VM.
+    DetachVolume,
     /// Delete the VM.
     Delete,
 }

@@ -3,12 +3,12 @@
 use cluster_api::conditions::{ConditionUpdate, Status, types as common};
 use jiff::Timestamp;
 
-use super::{decide::types, record::MachineRecord};
+use super::{decide::types, events, record::MachineRecord};
 use crate::{
     api::{
-        Condition, DCSMachine, DCSMachineStatus, Initialization,
+        Condition, DCSMachine, DCSMachineStatus, Initialization, STALLED,
         machine::{Address, AddressType},
-        settle_conditions,
+        settle_conditions, stalled,
     },
     ip_claims,
 };
@@ -30,9 +30,12 @@ pub fn status(
     let record = &MachineRecord { network: ip_claims::recorded_network(machine, Some(record)), ..record.clone() };
     let network = record.network.clone();
     let (cd_rom_datastore_urn, cd_rom_file, cd_rom_detached, cd_rom_file_deleted) = match &record.media {
-        Some(media) => {
-            (Some(media.datastore.clone()), Some(media.path.clone()), Some(media.detached), Some(media.deleted))
-        }
+        Some(media) => (
+            Some(media.datastore.clone()),
+            Some(media.path.clone()),
+            Some(media.detached),
+            Some(media.deleted && !media.remains),
+        ),
         None if provisioned => (
             before.cd_rom_datastore_urn.clone(),
             before.cd_rom_file.clone(),
@@ -53,6 +56,7 @@ pub fn status(
         failure_domains: None,
         initialization: provisioned.then_some(Initialization { provisioned: Some(true) }),
         network_config: network,
+        observed_generation: machine.metadata.generation,
         ready: Some(provisioned),
     }
 }
@@ -100,7 +104,9 @@ fn conditions(
     if machine.metadata.deletion_timestamp.is_some() {
         conditions.push(ConditionUpdate::new_true(common::DELETING, "Deleting"));
     }
-    conditions.push(ready(machine, &conditions));
+    let ready = ready(machine, &conditions);
+    conditions.extend(events::needs_user(&ready).then(|| stalled(&ready)));
+    conditions.push(ready);
     settle_conditions(before, conditions, machine.metadata.generation, now)
 }
 
@@ -131,7 +137,7 @@ fn ready(machine: &DCSMachine, conditions: &[ConditionUpdate]) -> ConditionUpdat
 
 /// Returns the existing conditions of a paused machine, without those that are computed on each reconcile.
 pub fn existing_conditions(machine: &DCSMachine) -> Vec<ConditionUpdate> {
-    let derived = [common::READY, common::PAUSED, common::DELETING];
+    let derived = [common::READY, common::PAUSED, common::DELETING, STALLED];
     let conditions = machine.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     conditions
         .iter()
@@ -151,5 +157,10 @@ pub fn with_unreadable_record(
     conditions.retain(|condition| condition.type_ != types::PROVISIONED);
     conditions.push(ConditionUpdate::new(types::PROVISIONED, false, UNREADABLE, reason));
     let reported = status(machine, &MachineRecord::default(), paused, &conditions, now);
-    DCSMachineStatus { conditions: reported.conditions, ..machine.status.clone().unwrap_or_default() }
+    let observed_generation = reported.observed_generation;
+    DCSMachineStatus {
+        conditions: reported.conditions,
+        observed_generation,
+        ..machine.status.clone().unwrap_or_default()
+    }
 }

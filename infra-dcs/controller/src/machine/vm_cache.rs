@@ -109,6 +109,7 @@ mod tests {
                 infra: None,
                 pool: Some(Arc::new(pool)),
                 address_claim: None,
+                address: None,
             }
         };
         let vm_cache = VmCache::default();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_api::{
     conditions,
-    ipam::IPAddressClaim,
+    ipam::{IPAddress, IPAddressClaim},
     labels,
     v1beta2::{Cluster, Machine},
 };
@@ -30,6 +30,7 @@ pub fn register(manager: &mut Manager, caches: &Caches, reconciler: MachineRecon
         .watches(&caches.machines, move |old, new| map_freed_permit(&queue, old, new, clock.now()))
         .watches(&caches.pools, caches.mapping(map_pool))
         .watches(&caches.address_claims, map_address_claim)
+        .watches(&caches.addresses, caches.mapping(map_address))
         .watches(&caches.infras, caches.mapping(map_infra))
         .watches(&caches.clusters, caches.mapping(map_cluster))
         .watches(&caches.remediations, caches.mapping(map_remediation))
@@ -57,7 +58,7 @@ pub(super) fn map_owner(old: Option<&Machine>, new: Option<&Machine>) -> Vec<Obj
             machine.node_name().is_some(),
             // The Node becomes unready first when its VM was stopped or deleted at the site.
             conditions::is_true(machine.conditions(), "NodeReady"),
-            machine.is_deleting(),
+            (machine.is_deleting(), machine.is_ready_for_termination()),
             machine.metadata.annotations.clone(),
         )
     };
@@ -91,10 +92,20 @@ fn map_address_claim(old: Option<&IPAddressClaim>, new: Option<&IPAddressClaim>)
             text(claim.address()),
             text(claim.failure()),
             claim.metadata.deletion_timestamp.is_some(),
-            claim.metadata.finalizers.clone(),
+            (claim.metadata.finalizers.clone(), claim.metadata.labels.clone(), claim.metadata.owner_references.clone()),
         )
     };
     if old.map(facts) == new.map(facts) { Vec::new() } else { new.or(old).map(ObjectKey::of).into_iter().collect() }
+}
+
+/// Maps an `IPAddress` to the `DCSMachine` whose claim refers to it.
+fn map_address(caches: &Caches, old: Option<&IPAddress>, new: Option<&IPAddress>) -> Vec<ObjectKey> {
+    let Some(address) = new.filter(|new| old.is_none_or(|old| old.spec != new.spec)) else { return Vec::new() };
+    let mut claims = caches.address_claims.all();
+    claims.retain(|claim| {
+        claim.namespace() == address.namespace() && claim.address() == address.metadata.name.as_deref()
+    });
+    claims.iter().map(|claim| ObjectKey::of(&**claim)).collect()
 }
 
 /// Maps a `DCSCluster` to the machines of its cluster.
@@ -113,10 +124,10 @@ fn map_remediation(caches: &Caches, old: Option<&DCSRemediation>, new: Option<&D
     owner.map(|owner| map_owner(None, Some(&*owner))).unwrap_or_default()
 }
 
-/// Maps a Cluster to its machines when it was paused or resumed, or when its infrastructure became ready.
+/// Maps a Cluster to its machines when it was paused, resumed or removed, or when its infrastructure became ready.
 fn map_cluster(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
     let facts = |cluster: &Cluster| (cluster.spec.paused, cluster.is_infrastructure_provisioned());
-    let (Some(cluster), true) = (new, old.map(facts) != new.map(facts)) else { return Vec::new() };
+    let (Some(cluster), true) = (new.or(old), old.map(facts) != new.map(facts)) else { return Vec::new() };
     keys(&caches.machines_of_cluster(&ObjectKey::of(cluster)))
 }
 

@@ -5,19 +5,26 @@ use cluster_api::{
     paused,
 };
 use kube::ResourceExt;
-use manager::{ReconcileError, fault};
-use serde_json::{Value, json};
+use manager::{ObjectKey, ReconcileError, fault};
+use serde_json::json;
 
 use super::{PoolReconciler, decide};
 use crate::{
     api::{self, DCSIpHostnamePool, DCSIpHostnamePoolStatus, POOL_FINALIZER, pool::DiskPhase, settle_conditions},
     disks::{PoolDisksStatus, PoolMachine},
     ip_claims::{self, IpClaim, IpClaims},
+    requests::{self, RELEASE_ENTRIES, SERVED},
 };
 
 /// Names of all effects of this controller, for crash tests.
-pub const EFFECTS: &[&str] =
-    &["pool-release-retained", "pool-record-claims", "pool-drop-claims", "pool-remove-finalizer", "pool-status"];
+pub const EFFECTS: &[&str] = &[
+    "pool-release-retained",
+    "pool-remove-request",
+    "pool-record-claims",
+    "pool-drop-claims",
+    "pool-remove-finalizer",
+    "pool-status",
+];
 
 manager::event_reasons! {
     /// A persistent disk has an error, which the note and `status.persistentDiskStatus` contain.
@@ -37,12 +44,29 @@ impl PoolReconciler {
         claims: &IpClaims,
     ) -> Result<(), ReconcileError> {
         let (name, value) = ip_claims::to_annotation(claims);
-        let mut patch = json!({"metadata": {"annotations": {name: value, ip_claims::RELEASE: Value::Null}}});
+        let mut patch = json!({"metadata": {"annotations": {name: value}}});
         if decide::lacks_finalizer(pool, claims) {
             let finalizers = pool.finalizers().iter().map(String::as_str).chain([POOL_FINALIZER]);
             patch["metadata"]["finalizers"] = finalizers.collect();
         }
         fault::around(effect, self.writer.merge(pool, patch)).await.map(drop)
+    }
+
+    /// Writes the claims that remain after a request to release entries, and records that it was served.
+    pub(super) async fn serve_release(
+        &self,
+        pool: &DCSIpHostnamePool,
+        claims: &IpClaims,
+    ) -> Result<(), ReconcileError> {
+        let (name, value) = ip_claims::to_annotation(claims);
+        let patch =
+            json!({"metadata": {"annotations": {name: value, SERVED: requests::record(pool, RELEASE_ENTRIES)}}});
+        let written = fault::around("pool-release-retained", self.writer.merge(pool, patch)).await?;
+        let Some(annotations) = requests::removal(&written, RELEASE_ENTRIES) else { return Ok(()) };
+        let patch = json!({"metadata": {"uid": pool.uid(), "annotations": annotations}});
+        let key = ObjectKey::of(pool);
+        let removed = self.writer.merge_unchecked::<DCSIpHostnamePool>(&key, &patch);
+        fault::around("pool-remove-request", removed).await.map(drop)
     }
 
     pub(super) async fn remove_finalizer(&self, pool: &DCSIpHostnamePool) -> Result<(), ReconcileError> {
@@ -54,10 +78,10 @@ impl PoolReconciler {
     pub(super) async fn report_retained(&self, pool: &DCSIpHostnamePool, ip: &str, claim: &IpClaim) {
         let note = format!(
             "entry {ip} remains in use: DCSMachine {} was deleted, but its VM {} may still be running; delete the VM, \
-             then set annotation {} of the pool to {ip}",
+             then set annotation {RELEASE_ENTRIES} of the pool to {}",
             claim.machine,
             claim.vm,
-            ip_claims::RELEASE
+            claim.release_request(ip)
         );
         self.events.warning(pool, "Releasing", VM_WITHOUT_MACHINE, &note).await;
     }
@@ -86,16 +110,18 @@ impl PoolReconciler {
             before.conditions.iter().map(ConditionUpdate::from).filter(|condition| condition.type_ != common::PAUSED);
         let conditions = others.chain([paused::condition(None, &pool.metadata)]).collect();
         let conditions = settle_conditions(&before.conditions, conditions, pool.metadata.generation, self.clock.now());
-        self.write_status(pool, &DCSIpHostnamePoolStatus { conditions, ..before }).await
+        let observed_generation = pool.metadata.generation;
+        self.write_status(pool, &DCSIpHostnamePoolStatus { conditions, observed_generation, ..before }).await
     }
 
     pub(super) async fn update_status(
         &self,
         pool: &DCSIpHostnamePool,
+        holders: &[PoolMachine],
         disks: PoolDisksStatus,
         paused: ConditionUpdate,
     ) -> Result<(), ReconcileError> {
-        self.write_status(pool, &decide::status(pool, disks, paused, self.clock.now())).await
+        self.write_status(pool, &decide::status(pool, holders, disks, paused, self.clock.now())).await
     }
 
     async fn write_status(

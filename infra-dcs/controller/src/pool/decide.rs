@@ -8,11 +8,12 @@ use crate::{
     api::{
         DCSIpHostnamePool, DCSIpHostnamePoolStatus, MACHINE_FINALIZER, POOL_FINALIZER,
         pool::{AllocationState, DiskPhase},
-        settle_conditions,
+        settle_conditions, stalled,
     },
     disks::{self, PoolDisksStatus, PoolMachine},
     ip_claims::{self, IpClaims},
     machine::MachineRecord,
+    requests::{DELETE_VOLUMES, RELEASE_ENTRIES},
 };
 
 /// Returns whether a pool in use has no finalizer: it has just been claimed, or the finalizer was removed by a user.
@@ -37,24 +38,44 @@ pub(super) fn is_exhausted(pool: &DCSIpHostnamePool, holders: &[PoolMachine]) ->
     pool.spec.pool.iter().all(|entry| is_in_use(entry.ip())) && holders.iter().any(waits)
 }
 
-/// Returns the reason for which a deleted pool still exists.
-fn describe_deletion(pool: &DCSIpHostnamePool, disks: &PoolDisksStatus) -> String {
-    let held: Vec<String> =
-        ip_claims::from_pool(pool).iter().map(|(ip, claim)| format!("{ip} ({})", claim.machine)).collect();
+/// Returns the reason for which a deleted pool still exists, and what ends that.
+fn describe_deletion(pool: &DCSIpHostnamePool, disks: &PoolDisksStatus, is_in_use: bool) -> (&'static str, String) {
+    let claims = ip_claims::from_pool(pool);
+    let (retained, held): (Vec<_>, Vec<_>) = claims.iter().partition(|(_, claim)| claim.retained);
     if !held.is_empty() {
-        return format!("waiting for the release of these entries: {}", held.join(", "));
+        let held: Vec<_> = held.iter().map(|(ip, claim)| format!("{ip} ({})", claim.machine)).collect();
+        let reason = if is_in_use { "InUse" } else { "Deleting" };
+        return (reason, format!("waiting for the release of these entries: {}", held.join(", ")));
+    }
+    if !retained.is_empty() {
+        let vms: Vec<_> = retained.iter().map(|(ip, claim)| claim.release_request(ip)).collect();
+        let message = format!(
+            "retained VMs use entries of the pool; delete the VMs, then set annotation {RELEASE_ENTRIES} to {}",
+            vms.join(",")
+        );
+        return ("InUse", message);
+    }
+    if !disks.kept.is_empty() {
+        let message = format!(
+            "its volumes are kept, because their Cluster is not being deleted; to delete them with their data, set \
+             annotation {DELETE_VOLUMES} to {}",
+            disks.kept.join(",")
+        );
+        return ("InUse", message);
     }
     let error = disks.statuses.iter().find_map(|disk| disk.last_error.as_deref()).unwrap_or_default();
-    match (disks.record_count, error) {
+    let message = match (disks.record_count, error) {
         (0, _) => "waiting for the deletion of the machines that refer to the pool".to_owned(),
         (count, "") => format!("{count} volumes are being deleted"),
         (count, error) => format!("{count} volumes could not be deleted yet: {error}"),
-    }
+    };
+    ("Deleting", message)
 }
 
 /// Returns the status of a pool. `disks` is the result of reconciling its disks.
 pub(super) fn status(
     pool: &DCSIpHostnamePool,
+    holders: &[PoolMachine],
     disks: PoolDisksStatus,
     paused: ConditionUpdate,
     now: Timestamp,
@@ -65,16 +86,19 @@ pub(super) fn status(
     let count = |number: usize| i64::try_from(number).ok();
     let declared = pool.spec.pool.iter().map(|entry| entry.persistent_disk.len()).sum();
     let failed = disks.statuses.iter().filter(|disk| disk.phase == Some(DiskPhase::Error)).count();
-    let ready = match disks.condition.as_ref().filter(|_| failed > 0) {
+    let failure = disks.condition.as_ref().filter(|condition| failed > 0 || condition.reason == "RecordUnreadable");
+    let ready = match failure {
         _ if pool.metadata.deletion_timestamp.is_some() => {
-            ConditionUpdate::new(common::READY, false, "Deleting", describe_deletion(pool, &disks))
+            let (reason, message) = describe_deletion(pool, &disks, holders.iter().any(PoolMachine::remains));
+            ConditionUpdate::new(common::READY, false, reason, message)
         }
         Some(failed) => ConditionUpdate::new(common::READY, false, failed.reason.clone(), failed.message.clone()),
         None => ConditionUpdate::new_true(common::READY, "Ready"),
     };
-    let conditions = [ready, paused].into_iter().chain(disks.condition).collect();
+    let conditions = [ready, paused].into_iter().chain(failure.map(stalled)).chain(disks.condition).collect();
     DCSIpHostnamePoolStatus {
         conditions: settle_conditions(before, conditions, pool.metadata.generation, now),
+        observed_generation: pool.metadata.generation,
         total: count(allocations.len()),
         free: count(free),
         disks: count(declared),

@@ -1,5 +1,5 @@
 //! The `DCSIpHostnamePool` controller reconciles claims and persistent disks, releases retained entries, and reports
-//! the state of the pool. Its finalizer keeps the pool until its entries are released and its volumes deleted.
+//! the state of the pool. Its finalizer keeps a deleted pool in service as long as it has machines or volumes.
 
 mod act;
 mod decide;
@@ -20,6 +20,7 @@ use crate::{
     caches::Caches,
     disks::{DiskReconciler, PoolMachine},
     ip_claims::{self, ClaimingMachine, IpClaim},
+    requests::{self, RELEASE_ENTRIES},
 };
 use observe::Remains;
 
@@ -62,9 +63,9 @@ impl PoolReconciler {
         holders: &[PoolMachine],
     ) -> Result<ClaimsOutcome, ReconcileError> {
         let claims = ip_claims::from_pool(pool);
-        if let Some(released) = pool.annotations().get(ip_claims::RELEASE) {
-            let remaining = ip_claims::without_released(&claims, released);
-            self.write_claims("pool-release-retained", pool, &remaining).await?;
+        let remaining = ip_claims::without_released(&claims, &requests::pending(pool, RELEASE_ENTRIES));
+        if remaining != claims || requests::has_changed(pool, RELEASE_ENTRIES) {
+            self.serve_release(pool, &remaining).await?;
             return Ok(ClaimsOutcome::Written);
         }
         let machines: Vec<ClaimingMachine<'_>> = holders.iter().map(claiming_machine).collect();
@@ -124,13 +125,16 @@ impl Reconciler for PoolReconciler {
         // Disks are only paused with their own cluster.
         let disks = self.disks.reconcile(&pool).await?;
         let requeue_after = [disks.requeue_after, next].into_iter().flatten().min();
-        let is_unused = ip_claims::from_pool(&pool).is_empty() && holders.is_empty() && disks.record_count == 0;
+        let is_unused = ip_claims::from_pool(&pool).is_empty()
+            && holders.iter().all(|holder| holder.machine.is_stray())
+            && disks.record_count == 0;
         if pool.metadata.deletion_timestamp.is_some() && is_unused && paused.is_none() {
             self.remove_finalizer(&pool).await?;
             return Ok(Outcome::AwaitChange);
         }
         self.emit_warnings(&pool, &holders, &disks).await;
-        self.update_status(&pool, disks, paused::condition(paused.map(AsRef::as_ref), &pool.metadata)).await?;
+        self.update_status(&pool, &holders, disks, paused::condition(paused.map(AsRef::as_ref), &pool.metadata))
+            .await?;
         Ok(requeue_after.map_or(Outcome::AwaitChange, Outcome::Requeue))
     }
 }

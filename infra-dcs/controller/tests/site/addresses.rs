@@ -45,7 +45,11 @@ async fn machine_gets_its_address_from_an_ipam_provider() {
     let ip = || MachineRecord::from_machine(&world.get("m")?).ok()?.ip().map(str::to_owned);
     assert_eq!(world.until("assigned", ip).await, "10.0.0.7");
 
-    world.delete::<DCSMachine>("m");
+    // A restore drops the owners.
+    world.change::<IPAddressClaim>("m", json!({"metadata": {"ownerReferences": null}}));
+    world.until("owned again", || world.get::<IPAddressClaim>("m")?.metadata.owner_references).await;
+
+    world.delete_machine("m");
     world.until("deleted", || world.get::<DCSMachine>("m").is_none().then_some(())).await;
     assert!(world.get::<IPAddressClaim>("m").is_none());
 }

@@ -137,7 +137,7 @@ async fn deleted_machine_finds_its_vm_by_name_and_owner_if_the_site_lost_the_att
         ..v1::Machine::default()
     };
     world.site.lock().machines = vec![vm("urn:foreign", "m", "another"), vm("urn:own", "m", &uid)];
-    world.delete::<DCSMachine>("m");
+    world.delete_machine("m");
     world.start();
     let found = world.until("found", || world.get::<DCSMachine>("m").unwrap().spec.vm_urn).await;
     assert_eq!(found, "urn:own");
@@ -149,7 +149,7 @@ async fn retained_vm_of_a_deleted_machine_is_reported() {
     creating(&world, &[]);
     let retain = json!({"metadata": {"annotations": {api::RETAIN_VM: "true"}}, "spec": {"vmUrn": "urn:vm"}});
     world.change::<DCSMachine>("m", retain);
-    world.delete::<DCSMachine>("m");
+    world.delete_machine("m");
     world.start();
     world.until("deleted", || world.get::<DCSMachine>("m").is_none().then_some(())).await;
     assert!(world.claims()["10.0.0.7"].retained);

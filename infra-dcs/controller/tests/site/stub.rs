@@ -408,6 +408,8 @@ service! {
     resolve_placement(ResolvePlacementRequest) -> Placement,
     reset_machine(ResetMachineRequest) -> Task,
     move_machine(MoveMachineRequest) -> Task,
+    mark_machine(MarkMachineRequest) -> Task,
+    mark_volume(MarkVolumeRequest) -> Task,
     grow_disk(GrowDiskRequest) -> Task,
     get_console(GetConsoleRequest) -> Console,
     attach_boot_media(AttachBootMediaRequest) -> Task,

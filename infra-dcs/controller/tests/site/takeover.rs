@@ -167,7 +167,7 @@ async fn takes_over_cluster_without_changes_at_the_site() {
 async fn deletes_vm_of_published_provider_and_keeps_its_volume() {
     let world = published();
     // The published provider was stopped while it deleted this machine.
-    world.delete::<DCSMachine>("m-0");
+    world.delete_machine("m-0");
     world.start();
     world.until("deleted", || world.get::<DCSMachine>("m-0").is_none().then_some(())).await;
     let disk = disk(&world, "10.0.0.7");
@@ -181,7 +181,7 @@ async fn deletes_vm_of_published_provider_and_keeps_its_volume() {
 async fn never_deletes_vm_of_another_machine() {
     let world = published();
     world.site.lock().machines[0].name = "database".to_owned();
-    world.delete::<DCSMachine>("m-0");
+    world.delete_machine("m-0");
     world.start();
     let is_reported = || world.has_event("DCSMachine", "m-0", "VMNameConflict").then_some(());
     world.until("reported", is_reported).await;
@@ -192,7 +192,7 @@ async fn never_deletes_vm_of_another_machine() {
 async fn vm_that_is_kept_keeps_its_address() {
     let world = published();
     world.change::<DCSMachine>("m-0", json!({"metadata": {"annotations": {api::RETAIN_VM: "true"}}}));
-    world.delete::<DCSMachine>("m-0");
+    world.delete_machine("m-0");
     world.start();
     world.until("deleted", || world.get::<DCSMachine>("m-0").is_none().then_some(())).await;
     assert!(world.claims()["10.0.0.7"].retained);

@@ -112,6 +112,16 @@ impl World {
         self.server.delete(&target::<K>(name, ""), &DeleteParams::default()).unwrap();
     }
 
+    /// Deletes a Machine and its `DCSMachine`, as core Cluster API does after the drain.
+    pub fn delete_machine(&self, name: &str) {
+        self.change::<Machine>(name, json!({"metadata": {"finalizers": ["machine.cluster.x-k8s.io"]}}));
+        self.delete::<Machine>(name);
+        let stage = json!({"type": "Deleting", "status": "True", "reason": "WaitingForInfrastructureDeletion",
+            "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+        self.change::<Machine>(name, json!({"status": {"conditions": [stage]}}));
+        self.delete::<DCSMachine>(name);
+    }
+
     pub fn get<K: Resource<DynamicType = ()> + DeserializeOwned>(&self, name: &str) -> Option<K> {
         let found = self.server.get(&target::<K>(name, ""), false).ok()?;
         Some(serde_json::from_value((*found).clone()).unwrap())

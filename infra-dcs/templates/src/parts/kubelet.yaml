@@ -6,3 +6,5 @@ nodeRegistration:
     value: PROVIDER_ID
   - name: node-ip
     value: NODE_IP
+  - name: node-labels
+    value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL

@@ -110,6 +110,28 @@ fn scales_down_a_broken_machine_before_a_healthy_one() {
     assert!(matches!(next(&facts).next, Ok(Step::Delete { machine, .. }) if machine == "m2"));
 }
 
+fn before_upgrade(versions: &[&str], target: (u64, u64)) -> Facts {
+    let mut facts = settled(3);
+    facts.etcd_target.minor = Some(target);
+    facts.machines.iter_mut().for_each(|machine| machine.rollout_reasons.push("Version".to_owned()));
+    for (member, version) in view(&mut facts).members.iter_mut().zip(versions) {
+        member.version = (*version).to_owned();
+    }
+    facts
+}
+
+#[test]
+fn checks_the_step_to_etcd_3_7() {
+    let refusal = |facts: &Facts| blocked(facts).etcd_upgrade_refusal.unwrap();
+    assert!(refusal(&before_upgrade(&["3.5.26"; 3], (3, 7))).contains("the latest 3.6 release"));
+    let mut facts = before_upgrade(&["3.6.17", "3.6.8", "3.6.17"], (3, 7));
+    assert!(matches!(next(&facts).next, Ok(Step::Create { .. })));
+    assert!(upgrade::etcd_upgrade_warning(&facts).unwrap().contains("3.6.11"));
+    assert_eq!(upgrade::etcd_upgrade_warning(&before_upgrade(&["3.6.11"; 3], (3, 7))), None);
+    facts.etcd_target.removed_flag = Some("experimental-a".to_owned());
+    assert!(refusal(&facts).contains("experimental-a"));
+}
+
 #[rstest]
 #[case::too_old(&["3.5.15", "3.5.15", "3.5.15"], true)]
 #[case::one_is_too_old(&["3.5.21", "3.5.19", "3.5.21"], true)]
@@ -117,32 +139,29 @@ fn scales_down_a_broken_machine_before_a_healthy_one() {
 #[case::under_way(&["3.5.15", "3.5.15", "3.6.5"], false)]
 #[case::not_known(&["", "", ""], false)]
 fn refuses_etcd_3_6_while_a_member_is_older_than_3_5_20(#[case] versions: &[&str], #[case] is_refused: bool) {
-    let mut facts = Facts { installs_etcd_3_6: true, ..settled(3) };
-    facts.machines.iter_mut().for_each(|machine| machine.rollout_reasons.push("Version".to_owned()));
-    for (member, version) in view(&mut facts).members.iter_mut().zip(versions) {
-        member.version = (*version).to_owned();
-    }
+    let mut facts = before_upgrade(versions, (3, 6));
     if !is_refused {
         assert!(matches!(next(&facts).next, Ok(Step::Create { .. })));
         return;
     }
     let cause = blocked(&facts).etcd_upgrade_refusal.unwrap();
     assert!(cause.contains("etcd.local.imageTag") && cause.contains("3.5.26"), "{cause}");
-    facts.installs_etcd_3_6 = false;
+    facts.etcd_target.minor = Some((3, 5));
     assert!(matches!(next(&facts).next, Ok(Step::Create { .. })), "new machines keep etcd 3.5");
 }
 
 #[rstest]
-#[case::kubernetes_1_33("v1.33.5", "", false)]
-#[case::kubernetes_1_34("v1.34.5-3", "", true)]
-#[case::release_3_5_kept("v1.34.5", "3.5.26-0", false)]
-#[case::release_3_6_chosen("v1.33.5", "v3.6.5", true)]
-fn finds_out_whether_new_machines_run_etcd_3_6(#[case] version: &str, #[case] tag: &str, #[case] expected: bool) {
+#[case::kubernetes_1_33("v1.33.5", "", 5)]
+#[case::kubernetes_1_34("v1.34.5-3", "", 6)]
+#[case::kubernetes_1_37("v1.37.3", "", 7)]
+#[case::release_3_5_kept("v1.34.5", "3.5.26-0", 5)]
+#[case::release_3_6_chosen("v1.33.5", "v3.6.5", 6)]
+fn finds_the_etcd_of_new_machines(#[case] version: &str, #[case] tag: &str, #[case] expected: u64) {
     let local = LocalEtcd { image_tag: tag.to_owned(), ..LocalEtcd::default() };
     let mut desired = DesiredState { version: version.to_owned(), ..sample_desired_state() };
     let cluster = desired.config.cluster_configuration.get_or_insert_default();
     cluster.etcd = Some(EtcdConfiguration { local: Some(local), external: None });
-    assert_eq!(upgrade::installs_etcd_3_6(&desired), expected);
+    assert_eq!(upgrade::etcd_target(&desired).minor, Some((3, expected)));
 }
 
 /// The user deletes the second Machine while it is about to join a single voter.

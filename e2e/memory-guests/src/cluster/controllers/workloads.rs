@@ -85,7 +85,7 @@ fn run_deployment(context: &Context<'_>, deployment: &Value) {
 
 fn pod(owner: &Value, template: &Value) -> Value {
     let metadata = &template["metadata"];
-    json!({
+    let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
@@ -93,7 +93,11 @@ fn pod(owner: &Value, template: &Value) -> Value {
             "annotations": metadata["annotations"], "ownerReferences": owner_references(owner),
         },
         "spec": template["spec"],
-    })
+    });
+    if let Some(finalizers) = metadata.get("finalizers") {
+        pod["metadata"]["finalizers"] = finalizers.clone();
+    }
+    pod
 }
 
 fn run_replica_set(context: &Context<'_>, set: &Value, pods: &[Arc<Value>]) {

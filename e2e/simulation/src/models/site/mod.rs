@@ -2,6 +2,7 @@
 //!
 //! The adapter with the site of `dcs-simulator` is not used, because they communicate over TLS sockets in real time.
 
+mod people;
 mod service;
 mod transport;
 mod volumes;
@@ -84,6 +85,9 @@ struct State {
     /// Network configuration with which each VM has booted.
     networks: BTreeMap<String, Vec<u8>>,
     volumes: BTreeMap<String, v1::Volume>,
+    /// URNs of the volumes whose deletion a user has requested.
+    given_up: Vec<String>,
+    was_restored: bool,
     rules: BTreeMap<String, v1::ExclusionRule>,
     tasks: BTreeMap<String, Task>,
     watchers: Vec<mpsc::Sender<Result<v1::Task, Status>>>,
@@ -237,6 +241,9 @@ impl Site {
         state.idle_vm(urn, &[from])?;
         state.set_state(urn, PowerState::Transition);
         let is_start = to == PowerState::Running;
+        if !is_start {
+            self.check_order(state, urn);
+        }
         let operation = if is_start { Operation::Start(urn.to_owned()) } else { Operation::Stop(urn.to_owned()) };
         Ok(self.start_task(state, urn, operation, fails))
     }
@@ -249,14 +256,19 @@ impl Site {
             return Err(MachineError::new(Reason::Conflict, format!("{} belongs to {}", vm.name, owner.resource)));
         }
         let must_survive = |disk: &&v1::Disk| {
-            disk.independent
-                || request.surviving_volume_urns.contains(&disk.volume_urn)
+            request.surviving_volume_urns.contains(&disk.volume_urn)
                 || request.surviving_volume_names.contains(&disk.name)
+                || state.volumes.get(&disk.volume_urn).is_some_and(|volume| volume.owner.is_some())
         };
         if let Some(disk) = vm.disks.iter().find(must_survive) {
             let message = format!("{} is still attached to {}: detach it first", disk.name, vm.name);
             return Err(MachineError::new(Reason::Conflict, message));
         }
+        vm.disks
+            .iter()
+            .filter_map(|disk| state.volumes.get(&disk.volume_urn))
+            .for_each(|it| self.check_purpose(state, it));
+        self.check_order(state, &request.urn);
         state.idle_vm(&request.urn, &[PowerState::Stopped])?;
         state.set_state(&request.urn, PowerState::Transition);
         Ok(self.start_task(state, &request.urn, Operation::Delete(request.urn.clone()), fails))
@@ -315,6 +327,7 @@ impl Site {
             Operation::GrowDisk { vm, volume, gib } if succeeds => {
                 let disks = state.vms.get_mut(vm).into_iter().flat_map(|vm| &mut vm.disks);
                 disks.filter(|disk| disk.volume_urn == *volume).for_each(|disk| disk.size_gib = *gib);
+                state.volumes.entry(volume.clone()).and_modify(|volume| volume.size_gib = *gib);
             }
             Operation::AttachMedia { .. } | Operation::DetachMedia(_) | Operation::GrowDisk { .. } => {}
             other => state.apply_to_volume(other, succeeds),
@@ -342,7 +355,7 @@ impl Site {
         state.networks.entry(urn.to_owned()).or_insert_with(|| media.network_data.clone());
     }
 
-    /// I3: a machine has one VM, and running VMs have different addresses. I4: a volume is attached to one VM.
+    /// I3: a machine has one VM, and VMs that have booted have different addresses. I4: a volume is attached to one VM.
     pub fn check(&self, addresses: &[String]) -> Result<(), Violation> {
         let state = &*self.state.lock();
         let (mut by_owner, mut by_address): (BTreeMap<&str, &str>, BTreeMap<&str, &str>) = Default::default();
@@ -351,13 +364,11 @@ impl Site {
             if let Some(other) = by_owner.insert(uid, &vm.urn) {
                 return Err(Violation::new("I3", format!("{other} and {} belong to the same machine", vm.urn)));
             }
-            let Some(network) = state.networks.get(&vm.urn).filter(|_| vm.state() == PowerState::Running) else {
-                continue;
-            };
+            let Some(network) = state.networks.get(&vm.urn) else { continue };
             let network = String::from_utf8_lossy(network);
             for address in addresses.iter().filter(|address| network.contains(&format!("\"{address}\""))) {
                 if let Some(other) = by_address.insert(address, &vm.urn) {
-                    let message = format!("{other} and {} both run with address {address}", vm.urn);
+                    let message = format!("{other} and {} both have the address {address}", vm.urn);
                     return Err(Violation::new("I3", message));
                 }
             }
@@ -382,39 +393,23 @@ impl Site {
         *self.missing.lock() = Some(kind);
     }
 
-    /// Stops a running VM, as an administrator does. Returns whether there is one.
-    pub fn stop_vm(&self) -> bool {
-        let state = &mut *self.state.lock();
-        let running = state.vms.values().find(|vm| vm.state() == PowerState::Running);
-        let Some((urn, name)) = running.map(|vm| (vm.urn.clone(), vm.name.clone())) else { return false };
-        state.set_state(&urn, PowerState::Stopped);
-        self.workload.power_off(&name);
-        true
+    /// Ends all refusals, missing objects and outages, as an administrator does.
+    pub fn repair(&self) {
+        self.refusals.lock().clear();
+        *self.missing.lock() = None;
+        self.stop_responding(Duration::ZERO);
     }
 
-    /// Deletes a running VM, as an administrator does. Returns whether there is one.
-    pub fn lose_vm(&self) -> bool {
-        let is_stopped = self.stop_vm();
-        self.state.lock().vms.retain(|_, vm| !is_stopped || vm.state() != PowerState::Stopped);
-        is_stopped
-    }
-
-    /// Deletes a volume, as an administrator does. Returns whether there is one.
-    pub fn lose_volume(&self) -> bool {
-        let state = &mut *self.state.lock();
-        let Some((urn, _)) = state.volumes.iter().find(|(_, volume)| volume.usable) else { return false };
-        let urn = urn.clone();
-        state.volumes.remove(&urn);
-        state.vms.values_mut().for_each(|vm| vm.disks.retain(|disk| disk.volume_urn != urn));
-        true
-    }
-
-    /// Returns descriptions of everything that exists at the site.
+    /// Returns descriptions of everything that the provider has created at the site.
     pub fn inventory(&self) -> Vec<String> {
         let state = self.state.lock();
         let vms = state.vms.values().map(|vm| format!("VM {} ({})", vm.urn, vm.name));
         let media = state.media.keys().map(|path| format!("boot medium {path}"));
-        let volumes = state.volumes.values().map(|volume| format!("volume {}", volume.name));
+        let volumes = state
+            .volumes
+            .values()
+            .filter(|volume| volume.owner.is_some())
+            .map(|volume| format!("volume {}", volume.name));
         let rules = state.rules.keys().map(|name| format!("rule {name}"));
         vms.chain(media).chain(volumes).chain(rules).collect()
     }

@@ -73,7 +73,9 @@ impl MachineService for Service {
         let request = request.into_inner();
         self.check(&request.session)?;
         let is_requested = |kind: &&&str| **kind != PORT_GROUP || !request.networks.is_empty();
-        let unresolved = self.site.missing.lock().iter().filter(is_requested).map(|kind| not_found(kind)).collect();
+        let wrong = request.networks.iter().any(|network| network.port_group_name == "missing").then_some(&PORT_GROUP);
+        let unresolved =
+            self.site.missing.lock().iter().filter(is_requested).chain(wrong).map(|kind| not_found(kind)).collect();
         let template = v1::Template {
             urn: "urn:templates:1".to_owned(),
             name: request.template.unwrap_or_default().name,
@@ -167,10 +169,22 @@ impl MachineService for Service {
         reply(self.site.delete(&request, self.fails))
     }
 
+    async fn mark_machine(&self, request: Request<v1::MarkMachineRequest>) -> Reply<v1::Task> {
+        let v1::MarkMachineRequest { session, urn, owner } = request.into_inner();
+        self.open(&session)?.vms.entry(urn.clone()).and_modify(|vm| vm.owner = owner);
+        Ok(Response::new(finished(&urn)))
+    }
+
+    async fn mark_volume(&self, request: Request<v1::MarkVolumeRequest>) -> Reply<v1::Task> {
+        let v1::MarkVolumeRequest { session, urn, owner } = request.into_inner();
+        self.open(&session)?.volumes.entry(urn.clone()).and_modify(|volume| volume.owner = owner);
+        Ok(Response::new(finished(&urn)))
+    }
+
     async fn grow_disk(&self, request: Request<v1::GrowDiskRequest>) -> Reply<v1::Task> {
         let request = request.into_inner();
         let mut state = self.open(&request.session)?;
-        state.idle_vm(&request.machine_urn, &[PowerState::Stopped])?;
+        state.idle_vm(&request.machine_urn, &[PowerState::Stopped, PowerState::Running])?;
         let vm = request.machine_urn.clone();
         let operation = Operation::GrowDisk { vm, volume: request.volume_urn, gib: request.size_gib };
         Ok(Response::new(self.site.start_task(&mut state, &request.machine_urn, operation, self.fails)))

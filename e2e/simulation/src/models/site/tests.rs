@@ -59,6 +59,7 @@ fn delete_volume(site: &Site, urn: &str) {
 fn delete_of_entry(world: &World, site: &Site, urn: &str, ip: &str) {
     let disk = json!([{"ip": ip, "slot": 0, "volumeUrn": urn}]);
     world.user.merge_status(DCS_POOL, "pool", json!({"persistentDiskStatus": disk}));
+    site.state.lock().volumes.values_mut().for_each(|volume| volume.owner = Some(v1::Owner::default()));
     delete_volume(site, urn);
 }
 
@@ -101,6 +102,7 @@ fn reports_volume_that_is_attached_twice_or_deleted_in_use() {
         delete_volume(site, volume);
     };
     assert_eq!(with_volume(delete_attached), Some("I4"));
+    assert_eq!(with_volume(|_, site, [.., foreign]| delete_volume(site, foreign)), Some("data"));
 
     assert_eq!(with_volume(|world, site, [.., volume]| delete_of_entry(world, site, volume, "10.0.0.6")), None);
     assert_eq!(with_volume(|world, site, [.., volume]| delete_of_entry(world, site, volume, "10.0.0.5")), Some("I4"));

@@ -40,8 +40,8 @@ impl Site {
 
     pub(super) fn attach_volume(&self, request: &v1::AttachVolumeRequest, fails: bool) -> Answer<v1::Task> {
         let state = &mut *self.state.lock();
-        state.vm(&request.machine_urn)?;
         let volume = state.volume(&request.volume_urn)?;
+        self.check_cluster(volume, state.vm(&request.machine_urn)?);
         if volume.bound && !volume.machine_urns.contains(&request.machine_urn) {
             let message = format!("{} is attached to another VM than {}", volume.urn, request.machine_urn);
             self.report("I4", message);
@@ -78,6 +78,7 @@ impl Site {
             self.report("I4", format!("{} is to be deleted while it is attached", volume.name));
             return Err(MachineError::new(Reason::Conflict, "the volume is attached"));
         }
+        self.check_purpose(state, volume);
         if self.is_claimed(&volume.urn) {
             self.report("I4", format!("{} is to be deleted while its pool entry is claimed", volume.name));
         }

@@ -28,8 +28,9 @@ pub fn warning(balancer: &LoadBalancer) -> Option<String> {
     Some(format!("spec.controlPlaneLoadBalancer.{field}: {message}"))
 }
 
-/// Returns whether new machines serve the address in the same way as existing ones. They can use another image.
+/// Returns whether new machines serve the address in the same way as existing ones. They can use another image, or the
+/// first one: the machines of another implementation of this API serve the address with a pod that new ones do not get.
 pub fn is_same(before: &LoadBalancer, after: &LoadBalancer) -> bool {
-    let image = if before.image.is_some() && after.image.is_some() { &before.image } else { &after.image };
+    let image = if after.image.is_some() { &before.image } else { &after.image };
     *before == LoadBalancer { image: image.clone(), ..after.clone() }
 }

@@ -10,7 +10,7 @@ use manager::webhook::FieldError;
 use crate::api::{DCSCluster, DCSIpHostnamePool, cluster::LoadBalancerType, pool::PoolEntry};
 
 /// Returns the virtual IP address of a cluster with an internal load balancer.
-fn virtual_address(cluster: &DCSCluster) -> Option<&str> {
+pub fn virtual_address(cluster: &DCSCluster) -> Option<&str> {
     let balancer = &cluster.spec.control_plane_load_balancer;
     (balancer.type_ == LoadBalancerType::Internal).then_some(balancer.host.as_str())
 }
@@ -45,6 +45,29 @@ pub fn cluster_address<'a>(
     taken.map(error).collect()
 }
 
+/// Warns if another cluster has the same virtual IP address or router ID. Whether they share a network is not known
+/// before they have machines.
+pub fn other_clusters<'a>(new: &DCSCluster, clusters: impl IntoIterator<Item = &'a DCSCluster>) -> Vec<String> {
+    let Some(address) = virtual_address(new) else { return Vec::new() };
+    let vrid = |cluster: &DCSCluster| cluster.spec.control_plane_load_balancer.vrid;
+    let is_other = |other: &&DCSCluster| (other.namespace(), other.name_any()) != (new.namespace(), new.name_any());
+    let warning = |other: &DCSCluster| {
+        let name = format!("DCSCluster {}/{}", other.namespace().unwrap_or_default(), other.name_any());
+        if virtual_address(other)? == address {
+            return Some(format!(
+                "spec.controlPlaneLoadBalancer.host: {address} is also the virtual IP address of {name}; in the same \
+                 network, this cluster gets no control plane machine"
+            ));
+        }
+        let id = vrid(other).filter(|id| Some(*id) == vrid(new))?;
+        Some(format!(
+            "spec.controlPlaneLoadBalancer.vrid: {id} is also the router ID of {name}; in the same network, one of the \
+             clusters loses its address"
+        ))
+    };
+    clusters.into_iter().filter(is_other).filter_map(warning).collect()
+}
+
 /// Rejects nodes with the virtual IP address of a cluster. Existing conflicts are not reported again.
 pub fn pool_addresses<'a>(
     old: Option<&DCSIpHostnamePool>,
@@ -72,8 +95,8 @@ pub fn shared_addresses<'a>(
     let warning = |pool: &DCSIpHostnamePool| {
         let shared = pool.spec.pool.iter().map(PoolEntry::ip).find(|ip| own.contains(ip))?;
         Some(format!(
-            "spec.pool: {shared} is also an entry of DCSIpHostnamePool {}; if both pools use the same network, two \
-             machines can get the same IP address",
+            "spec.pool: {shared} is also an entry of DCSIpHostnamePool {}; if both pools use the same network, the \
+             second machine with this address waits",
             pool.name_any()
         ))
     };
@@ -172,5 +195,14 @@ mod tests {
         let warnings = pools_with_same_volume_names(&pool("ns", "10.0.0.7", true), &others);
         assert!(warnings.len() == 1 && warnings[0].contains("namespace other"), "{warnings:?}");
         assert!(pools_with_same_volume_names(&pool("ns", "10.0.0.7", false), &others).is_empty());
+    }
+
+    #[test]
+    fn names_other_cluster_with_same_address_or_router_id() {
+        let other = [cluster("other", "internal", "10.0.0.7")];
+        let warned = |new: &DCSCluster| other_clusters(new, &other).join("");
+        assert!(warned(&cluster("ns", "internal", "10.0.0.7")).contains("address of DCSCluster other/c"));
+        assert!(warned(&cluster("ns", "internal", "10.0.0.8")).contains("router ID of DCSCluster other/c"));
+        assert_eq!(warned(&cluster("ns", "external", "10.0.0.7")) + &warned(&other[0]), "");
     }
 }

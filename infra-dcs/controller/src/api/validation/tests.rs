@@ -126,7 +126,7 @@ fn allows_other_keepalived_image_when_ready() {
     assert_eq!(fields(cluster(Some(&old), &internal(None))), ["spec.controlPlaneLoadBalancer"]);
     old.spec = internal(None).spec;
     assert!(cluster(Some(&old), &old).is_ok());
-    assert_eq!(fields(cluster(Some(&old), &internal(Some("keepalived")))), ["spec.controlPlaneLoadBalancer"]);
+    assert!(cluster(Some(&old), &internal(Some("keepalived"))).is_ok(), "a takeover needs it");
 }
 
 #[test]
@@ -284,18 +284,22 @@ fn rejects_duplicate_address_in_pool() {
 }
 
 #[test]
-fn rejects_removal_of_claimed_entry_and_its_disks() {
+fn warns_of_removal_of_claimed_entry_and_rejects_that_of_its_disks() {
     let disk = json!({"persistentDisk": [{"slot": 0, "quantityGB": 1, "datastoreName": "d"}]});
     let mut old = pool_of(&[merged(entry("10.0.0.7"), &disk), entry("10.0.0.8")]);
-    let held = ip_claims::IpClaims::from([("10.0.0.7".to_owned(), ip_claims::IpClaim::new("m-0"))]);
+    let held = ip_claims::IpClaims::from([(
+        "10.0.0.7".to_owned(),
+        ip_claims::IpClaim { vm: "urn:vm".into(), ..ip_claims::IpClaim::new("m-0") },
+    )]);
     old.metadata.annotations = Some([ip_claims::to_annotation(&held)].into());
-    assert_eq!(fields(pool(Some(&old), &pool_of(&[entry("10.0.0.8")]))), ["spec.pool"]);
+    let warnings = pool(Some(&old), &pool_of(&[entry("10.0.0.8")])).unwrap();
+    assert_eq!(warnings, ["spec.pool: the VM of DCSMachine m-0 keeps the address 10.0.0.7"]);
     assert!(pool(Some(&old), &pool_of(&[merged(entry("10.0.0.7"), &disk)])).is_ok());
     assert_eq!(fields(pool(Some(&old), &pool_of(&[entry("10.0.0.7")]))), ["spec.pool[0].persistentDisk"]);
 }
 
 #[test]
-fn rejects_size_change_of_existing_volume() {
+fn lets_existing_volume_only_grow() {
     let disk = |size: i64| {
         pool_of(&[merged(
             entry("10.0.0.7"),
@@ -319,9 +323,25 @@ fn rejects_size_change_of_existing_volume() {
     elsewhere.spec.pool[0].persistent_disk[0].datastore_name = Some("other".into());
     let warnings = pool(Some(&with_volume(40)), &elsewhere).unwrap();
     assert!(warnings.len() == 1 && warnings[0].contains("stays on urn:ds"), "{warnings:?}");
-    assert_eq!(fields(pool(Some(&with_volume(40)), &disk(60))), ["spec.pool[0].persistentDisk.quantityGB"]);
+    assert_eq!(fields(pool(Some(&with_volume(40)), &disk(30))), ["spec.pool[0].persistentDisk.quantityGB"]);
+    assert!(pool(Some(&with_volume(40)), &disk(60)).is_ok());
     assert!(pool(Some(&with_volume(60)), &disk(40)).is_ok(), "a wrong size can be corrected");
     assert!(pool(Some(&disk(40)), &disk(60)).is_ok(), "the volume does not exist yet");
+}
+
+#[test]
+fn rejects_swap_of_mount_points_with_data() {
+    let with = |paths: [&str; 2]| {
+        let disk = |slot: usize| json!({"slot": slot, "quantityGB": 1, "datastoreName": "d", "path": paths[slot]});
+        let mut pool = pool_of(&[merged(entry("10.0.0.7"), &json!({"persistentDisk": [disk(0), disk(1)]}))]);
+        let record = record::DiskRecord { volume: Some("urn:v".into()), size: 1, ..record::DiskRecord::default() };
+        let records = record::to_annotation(&[(record::DiskKey::new("10.0.0.7", 0), record)].into()).unwrap();
+        pool.metadata.annotations = Some([(record::ANNOTATION.to_owned(), records)].into());
+        pool
+    };
+    let old = with(["/var/a", "/var/b"]);
+    assert_eq!(fields(pool(Some(&old), &with(["/var/b", "/var/a"]))), ["spec.pool[0].persistentDisk.path"]);
+    assert_eq!(pool(Some(&old), &with(["/var/c", "/var/b"])).unwrap().len(), 1);
 }
 
 /// Updates objects of each kind that have an invalid value, without changing that value.

@@ -68,6 +68,17 @@ impl DesiredAttachment {
     }
 }
 
+/// A data disk of a VM that was moved from the machine template to the pool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConvertibleDisk {
+    /// URN of the VM.
+    pub vm: String,
+    /// Sequence number of the disk.
+    pub sequence: u32,
+    /// Mount point of the disk in the VM.
+    pub path: Option<String>,
+}
+
 /// The facts on which a decision is based.
 #[derive(Clone, Debug)]
 pub struct Facts<'a> {
@@ -91,10 +102,9 @@ pub struct Facts<'a> {
     pub holder: Option<(&'a str, &'a str)>,
     /// Number of data disks that this machine declares itself.
     pub data_disks: u32,
-    /// URN of this machine's VM, and the sequence number of its disk that becomes this one.
-    pub convertible_disk: Option<(&'a str, u32)>,
-    /// Whether the volume must be deleted: the entry is not claimed, and the entry, the pool or the cluster was
-    /// deleted.
+    /// Disk of this machine's VM that becomes this one.
+    pub convertible_disk: Option<&'a ConvertibleDisk>,
+    /// Whether the volume must be deleted.
     pub ending: bool,
     /// Whether the user requested an empty replacement for a lost volume.
     pub recreate: bool,
@@ -138,9 +148,31 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
     let Some(record) = recorded else { return PlanBuilder::new(None, None).build() };
     let record = with_current_machine(facts, record);
     match record.volume.clone() {
-        Some(urn) => decide_with_volume(facts, &record, &urn),
+        Some(urn) => with_current_mark(facts, decide_with_volume(facts, &record, &urn), urn),
         None => decide_without_volume(facts, &record),
     }
+}
+
+/// Adds a call to a plan without one, if the volume has the mark of the management cluster from which its pool was moved
+/// or restored, or does not name its cluster.
+fn with_current_mark(facts: &Facts<'_>, decision: Decision, urn: String) -> Decision {
+    let (Decision::Plan(plan), Reading::Known(listed)) = (&decision, &facts.listed) else { return decision };
+    let owner = listed.iter().find(|volume| volume.urn == urn).and_then(|volume| volume.owner.as_ref());
+    let (mark, management) = (facts.mark, facts.mark.management_cluster.clone());
+    let is_outdated = |owner: &v1::Owner| {
+        owner.resource == mark.resource && (owner.management_cluster != management || owner.cluster != mark.cluster)
+    };
+    let is_open = |record: &DiskRecord| record.marked_for != management && !record.ending;
+    let is_settled = plan.call.is_none() && plan.requeue_after.is_none();
+    if !is_settled
+        || mark.cluster.is_empty()
+        || !owner.is_some_and(is_outdated)
+        || !plan.record.as_ref().is_some_and(is_open)
+    {
+        return decision;
+    }
+    let call = Some(Call::Mark { volume: urn, management });
+    Decision::Plan(Plan { call, requeue_after: Some(plan::SLOW), ..plan.clone() })
 }
 
 /// Returns the record with the Machine that has claimed the entry now.

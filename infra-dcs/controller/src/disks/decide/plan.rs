@@ -35,6 +35,22 @@ pub enum Call {
         /// Bus of the disk.
         bus: String,
     },
+    /// Write the owner mark of the volume again.
+    Mark {
+        /// URN of the volume.
+        volume: String,
+        /// UID of the management cluster.
+        management: String,
+    },
+    /// Expand the attached volume.
+    Grow {
+        /// URN of the volume.
+        volume: String,
+        /// URN of the VM.
+        vm: String,
+        /// New size in GiB.
+        gib: u64,
+    },
     /// Detach the volume.
     Detach {
         /// URN of the volume.

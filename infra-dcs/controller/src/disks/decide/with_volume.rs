@@ -9,11 +9,12 @@ use super::{
     without_volume::{decide_without_volume, report_failure},
 };
 use crate::{
-    api::pool::DiskPhase,
+    api::pool::{DiskPhase, PersistentDisk},
     disks::{
-        record::{DiskRecord, RECREATE, Work},
+        record::{DiskRecord, Work},
         sequence::{bus_of, sequence},
     },
+    requests::RECREATE_VOLUMES,
 };
 
 pub(super) fn decide_with_volume(facts: &Facts<'_>, record: &DiskRecord, urn: &str) -> Decision {
@@ -31,12 +32,8 @@ pub(super) fn decide_with_volume(facts: &Facts<'_>, record: &DiskRecord, urn: &s
             Ok(None) => return handle_lost_volume(facts, record, urn),
         },
     };
-    let mut record = record.clone();
-    if record.size == 0 {
-        // The size of a disk that was taken over is not recorded yet.
-        (record.size, record.datastore) = (volume.size_gib, volume.datastore_urn.clone());
-    }
-    let record = &record;
+    // Administrators can expand and move volumes at the site.
+    let record = &DiskRecord { size: volume.size_gib, datastore: volume.datastore_urn.clone(), ..record.clone() };
     match (&record.vm, volume.bound) {
         (_, false) => handle_detached(facts, record, &volume),
         (Some(vm), true) => handle_attached(facts, record, &volume, vm),
@@ -53,9 +50,8 @@ fn handle_lost_volume(facts: &Facts<'_>, record: &DiskRecord, urn: &str) -> Deci
         return decide_without_volume(facts, &super::with_current_machine(facts, record));
     }
     let message = format!(
-        "volume {urn} was deleted with its data; restore it, or set annotation {} of the pool to {} to create an \
-         empty volume",
-        RECREATE, facts.key
+        "volume {urn} was deleted with its data; restore it, or set annotation {RECREATE_VOLUMES} of the pool to {urn} \
+         to create an empty volume"
     );
     error(record, "VolumeLost", message).build()
 }
@@ -95,15 +91,6 @@ fn handle_detached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume) 
     if facts.ending {
         let record = DiskRecord { ending: true, task: None, failure: None, ..record.clone() };
         return delete(facts, &record, volume);
-    }
-    let record = &DiskRecord { size: volume.size_gib, datastore: volume.datastore_urn.clone(), ..record.clone() };
-    if let Some(declared) = facts.declared.filter(|declared| declared.size_gib() != volume.size_gib) {
-        let message = format!(
-            "volume {} has {} GiB, but quantityGB is {}; set quantityGB to the size of the volume, or expand the \
-             volume in DCS",
-            volume.name, volume.size_gib, declared.quantity_gb
-        );
-        return error(record, "SizeMismatch", message).build();
     }
     let Some(declared) = facts
         .declared
@@ -189,7 +176,7 @@ fn handle_attached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, 
         _ => false,
     };
     // The list of volumes shows that nothing has changed, so the VM need not be read.
-    if is_settled && is_unchanged {
+    if is_settled && is_unchanged && desired_growth(facts, volume).is_none() {
         return attached(record).build();
     }
     let machine = match &facts.vm {
@@ -204,7 +191,9 @@ fn handle_attached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, 
     match facts.attachment {
         DesiredAttachment::Detach { vm: from } if from == vm => detach(facts, record, volume, machine),
         DesiredAttachment::Attach { vm: desired, used, .. } if desired == vm => {
-            attached(&DiskRecord { used: record.used || *used, ..record.clone() }).build()
+            let record = DiskRecord { used: record.used || *used, ..record.clone() };
+            desired_growth(facts, volume)
+                .map_or_else(|| attached(&record).build(), |gib| grow(facts, &record, volume, vm, gib))
         }
         DesiredAttachment::Unchanged => attached(record).build(),
         _ => attached(record)
@@ -212,6 +201,33 @@ fn handle_attached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, 
             .requeue_after(POLL)
             .build(),
     }
+}
+
+/// Returns the size to which the volume must be expanded.
+fn desired_growth(facts: &Facts<'_>, volume: &v1::Volume) -> Option<u64> {
+    let is_used = matches!(facts.attachment, DesiredAttachment::Attach { .. });
+    facts.declared.map(PersistentDisk::size_gib).filter(|gib| is_used && *gib > volume.size_gib)
+}
+
+/// Expands an attached volume. Sites that refuse this while the VM runs expand it before the next VM starts.
+fn grow(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, vm: &str, gib: u64) -> Decision {
+    let growing = || plan(record, DiskPhase::Attached).error(format!("the volume is being expanded to {gib} GiB"));
+    match progress(facts, record, Work::Grow) {
+        Err(fact) => return Decision::Need(fact),
+        Ok(Progress::Running | Progress::Unreadable(_)) => return growing().requeue_after(SOON).build(),
+        Ok(Progress::Failed(failure)) => {
+            let what = format!("the volume could not be expanded, so it has {} GiB", volume.size_gib);
+            return report_failure(&after_failed_task(record, &what, &failure, facts.now));
+        }
+        Ok(Progress::Over) => {}
+    }
+    if let Some(waiting) = wait_for_retry(facts, record, DiskPhase::Attached) {
+        return waiting;
+    }
+    if facts.busy || !volume.usable {
+        return growing().requeue_after(SOON).build();
+    }
+    growing().call(Call::Grow { volume: volume.urn.clone(), vm: vm.to_owned(), gib }).build()
 }
 
 fn attached(record: &DiskRecord) -> PlanBuilder {

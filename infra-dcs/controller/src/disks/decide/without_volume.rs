@@ -5,7 +5,7 @@ use std::time::Duration;
 use dcs_proto::v1;
 
 use super::{
-    Call, Decision, DesiredAttachment, Fact, Facts, LATE_CREATION, Reading,
+    Call, ConvertibleDisk, Decision, DesiredAttachment, Fact, Facts, LATE_CREATION, Reading,
     plan::{POLL, PlanBuilder, SLOW, SOON, attached_elsewhere, error, plan, require_volume},
     task::{Progress, after_failed_task, progress, wait_for_retry},
     with_volume::decide_with_volume,
@@ -20,8 +20,8 @@ use crate::{
 
 pub(super) fn decide_without_volume(facts: &Facts<'_>, record: &DiskRecord) -> Decision {
     if record.attempt.is_none() {
-        if let Some((vm, sequence)) = facts.convertible_disk {
-            return convert_vm_disk(facts, record, vm, sequence);
+        if let Some(disk) = facts.convertible_disk {
+            return convert_vm_disk(facts, record, disk);
         }
         if record.vm.is_some() {
             // The disk to be converted was deleted with its VM, or the template declares it again.
@@ -135,7 +135,13 @@ fn use_existing_volume(facts: &Facts<'_>, record: &DiskRecord, listed: &v1::Volu
 fn check_owner(facts: &Facts<'_>, volume: &v1::Volume) -> Result<(), (&'static str, String)> {
     if let Some(owner) = &volume.owner {
         let same = owner.resource == facts.mark.resource && owner.management_cluster == facts.mark.management_cluster;
-        return if same {
+        return if same && !owner.cluster.is_empty() && owner.cluster != facts.mark.cluster {
+            let message = format!(
+                "volume {} has the data of Cluster {}; delete the Machine after you have given its template another pool",
+                volume.urn, owner.cluster
+            );
+            Err(("VolumeOfAnother", message))
+        } else if same {
             Ok(())
         } else {
             let message = format!(
@@ -160,7 +166,8 @@ fn check_owner(facts: &Facts<'_>, volume: &v1::Volume) -> Result<(), (&'static s
 
 /// Converts a disk of a running VM into a persistent disk, after it was removed from the template and added to the
 /// pool. The disk must match its declaration; differences are reported until the declaration is corrected.
-fn convert_vm_disk(facts: &Facts<'_>, record: &DiskRecord, vm: &str, sequence: u32) -> Decision {
+fn convert_vm_disk(facts: &Facts<'_>, record: &DiskRecord, convertible: &ConvertibleDisk) -> Decision {
+    let (vm, sequence) = (convertible.vm.as_str(), convertible.sequence);
     // Record the VM even if the disk cannot be converted yet: the VM is not deleted before that.
     let pending = DiskRecord { vm: Some(vm.to_owned()), ..record.clone() };
     let machine = match &facts.vm {
@@ -186,7 +193,8 @@ fn convert_vm_disk(facts: &Facts<'_>, record: &DiskRecord, vm: &str, sequence: u
         Ok(Some(volume)) => volume,
         Ok(None) => return plan(&pending, DiskPhase::Creating).requeue_after(SOON).build(),
     };
-    let differences = facts.declared.map(|declared| differences(declared, &volume, &disk.bus)).unwrap_or_default();
+    let differences =
+        facts.declared.map(|declared| differences(declared, convertible, &volume, &disk.bus)).unwrap_or_default();
     if !differences.is_empty() {
         let message = format!(
             "disk {sequence} of VM {} cannot become persistent disk {}: {}; correct the pool",
@@ -208,8 +216,12 @@ fn convert_vm_disk(facts: &Facts<'_>, record: &DiskRecord, vm: &str, sequence: u
     plan(&record, DiskPhase::Attached).requeue_after(Duration::ZERO).build()
 }
 
-fn differences(declared: &PersistentDisk, volume: &v1::Volume, bus: &str) -> Vec<String> {
+fn differences(declared: &PersistentDisk, disk: &ConvertibleDisk, volume: &v1::Volume, bus: &str) -> Vec<String> {
     let mut found = Vec::new();
+    if declared.path != disk.path {
+        let [actual, desired] = [&disk.path, &declared.path].map(|path| path.as_deref().unwrap_or("none"));
+        found.push(format!("its mount point is {actual}, but path is {desired}"));
+    }
     if declared.size_gib() != volume.size_gib {
         found.push(format!("it has {} GiB, but quantityGB is {}", volume.size_gib, declared.quantity_gb));
     }

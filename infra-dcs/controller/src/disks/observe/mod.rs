@@ -15,18 +15,20 @@ use manager::ObjectKey;
 pub use site::Readings;
 
 use super::{
-    decide::DesiredAttachment,
-    record::{DiskKey, DiskRecords, RECREATE},
+    decide::{ConvertibleDisk, DesiredAttachment},
+    record::{DiskKey, DiskRecords},
     sequence::slot_of,
 };
 use crate::{
     api::{
         DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineSpec, condition,
+        machine::DiskSpec,
         pool::{PersistentDisk, PoolEntry},
     },
     caches::Caches,
     ip_claims::{self, IpClaim},
     machine::{DiskRequest, MachineRecord, types},
+    requests::{self, DELETE_VOLUMES, RECREATE_VOLUMES},
 };
 
 /// A persistent disk with the facts from the caches.
@@ -45,11 +47,12 @@ pub struct Disk {
     pub holder: Option<PoolMachine>,
     /// `DCSCluster` whose site has the volume, or will have it.
     pub infra: Option<Arc<DCSCluster>>,
-    /// VM and sequence number of an existing disk that becomes this one.
-    pub convertible_disk: Option<(String, u32)>,
-    /// Whether the volume must be deleted: the entry is not claimed, and the entry, the pool or the cluster was
-    /// deleted.
+    /// Existing disk of the machine's VM that becomes this one.
+    pub convertible_disk: Option<ConvertibleDisk>,
+    /// Whether the volume must be deleted.
     pub ending: bool,
+    /// Whether the volume is kept for its Cluster, although its entry is not claimed and it or its pool was deleted.
+    pub is_kept: bool,
     /// Whether the user requested an empty replacement for a lost volume.
     pub recreate: bool,
     /// Reason for which the site must not be called now.
@@ -82,6 +85,12 @@ pub struct PoolMachine {
 }
 
 impl PoolMachine {
+    /// Returns whether neither the Machine nor its Cluster is being deleted.
+    pub fn remains(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| !owner.is_deleting())
+            && self.cluster.as_ref().is_some_and(|cluster| !cluster.is_deleting())
+    }
+
     /// Returns the failure domain of the owner Machine, which is the name of a compute cluster.
     pub fn failure_domain(&self) -> Option<&str> {
         self.owner.as_deref().map(|owner| owner.spec.failure_domain.as_str()).filter(|name| !name.is_empty())
@@ -160,32 +169,37 @@ impl Caches {
             }
             name => self.infras.get(&ObjectKey::new(pool.namespace()?, name.clone())),
         });
-        let cluster = holder.and_then(|holder| holder.cluster.clone()).or_else(|| self.cluster_of(infra.as_deref()?));
-        let removed = entry.is_none() || pool.metadata.deletion_timestamp.is_some();
-        let ending =
-            (removed || is_ending(infra.as_deref(), cluster.as_deref())) && attachment == DesiredAttachment::Unclaimed;
+        let cluster =
+            holder.and_then(|holder| holder.cluster.clone()).or_else(|| self.cluster_of_infra(infra.as_deref()?));
+        let (is_unclaimed, volume) =
+            (attachment == DesiredAttachment::Unclaimed, record.and_then(|it| it.volume.as_ref()));
+        let removal = Removal {
+            of_entry: entry.is_none(),
+            of_pool: pool.metadata.deletion_timestamp.is_some(),
+            of_infra: infra.as_ref().is_some_and(|infra| infra.metadata.deletion_timestamp.is_some()),
+            of_cluster: cluster.as_ref().map(|cluster| cluster.is_deleting()),
+            is_requested: volume.is_some_and(|urn| requests::items(pool, DELETE_VOLUMES).contains(urn)),
+        };
+        let ending = is_unclaimed && removal.ends_volume();
+        let recreate = requests::pending(pool, RECREATE_VOLUMES);
         Disk {
             name: key.volume_name(&pool_name),
             mark: v1::Owner {
                 resource: format!("{}/{pool_name}/{key}", pool.namespace().unwrap_or_default()),
                 uid: pool.uid().unwrap_or_default(),
-                cluster: cluster.as_ref().map(|cluster| cluster.name_any()).unwrap_or_default(),
+                cluster: cluster.as_ref().map(|cluster| ObjectKey::of(&**cluster).to_string()).unwrap_or_default(),
                 ..v1::Owner::default()
             },
             declared: declared.cloned(),
-            convertible_disk: holder.filter(|_| record.is_none_or(|record| record.volume.is_none())).and_then(
-                |holder| {
-                    let template = holder.machine.annotations().get(labels::CLONED_FROM_NAME)?;
-                    let template = self.templates.get(&ObjectKey::of(pool).with_name(template))?;
-                    find_convertible_disk(&holder.machine, &template.spec.template.spec, key.slot)
-                },
-            ),
+            convertible_disk: holder.zip(declared).filter(|_| volume.is_none()).and_then(|(holder, declared)| {
+                let template = holder.machine.annotations().get(labels::CLONED_FROM_NAME);
+                let template = template.and_then(|name| self.templates.get(&ObjectKey::of(pool).with_name(name)));
+                find_convertible_disk(&holder.machine, template.as_ref().map(|it| &it.spec.template.spec), declared)
+            }),
             ending,
-            recreate: pool
-                .annotations()
-                .get(RECREATE)
-                .is_some_and(|keys| keys.split(',').any(|requested| requested.trim() == key.to_string())),
-            suspension: suspension(infra.as_deref(), cluster.as_deref(), holder, ending && removed),
+            is_kept: is_unclaimed && !ending && (removal.of_entry || removal.of_pool),
+            recreate: recreate.contains(&key.to_string()) || volume.is_some_and(|urn| recreate.contains(urn)),
+            suspension: suspension(infra.as_deref(), cluster.as_deref(), holder, ending),
             holder: holder.cloned(),
             infra,
             attachment,
@@ -194,29 +208,47 @@ impl Caches {
     }
 }
 
-/// Returns whether a cluster is being deleted. The deletion of the `DCSCluster` alone is not enough: its Cluster may
-/// have been lost or moved without it.
-fn is_ending(infra: Option<&DCSCluster>, cluster: Option<&Cluster>) -> bool {
-    infra.is_some_and(|infra| infra.metadata.deletion_timestamp.is_some())
-        && cluster.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some())
+/// What users have deleted of the objects to which a volume belongs.
+#[derive(Clone, Copy, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
+struct Removal {
+    of_entry: bool,
+    of_pool: bool,
+    of_infra: bool,
+    /// `None` if the Cluster does not exist.
+    of_cluster: Option<bool>,
+    /// Whether a request names the volume.
+    is_requested: bool,
 }
 
-/// Returns the reason for which the site must not be called for a disk. `removed` is true if the entry is not claimed
-/// and the entry or its pool was deleted.
+impl Removal {
+    /// Returns whether the volume of an unclaimed entry is deleted.
+    fn ends_volume(self) -> bool {
+        let is_removed = self.of_entry || self.of_pool;
+        match self.of_cluster {
+            _ if is_removed && self.is_requested => true,
+            Some(is_deleting) => is_deleting && (is_removed || self.of_infra),
+            // The Cluster may have been lost, or moved without the other objects, or may not be restored yet.
+            None => self.of_pool || (self.of_entry && self.of_infra),
+        }
+    }
+}
+
+/// Returns the reason for which the site must not be called for a disk. `ending` is whether its volume is to be deleted.
 fn suspension(
     infra: Option<&DCSCluster>,
     cluster: Option<&Cluster>,
     holder: Option<&PoolMachine>,
-    removed: bool,
+    ending: bool,
 ) -> Option<Suspension> {
     let Some(infra) = infra else {
         let message = "DCSClusterNotFound: the DCSCluster of the volume does not exist";
         return Some(Suspension::Failed(message.to_owned()));
     };
-    if cluster.is_none() && !removed {
+    if cluster.is_none() && !ending {
         let message = format!(
             "ClusterNotFound: the Cluster of DCSCluster {} does not exist, so the volume is not changed; create the \
-             Cluster again, or delete the volume by removing the entry or the pool",
+             Cluster again, or delete the volume by deleting the pool",
             infra.name_any()
         );
         return Some(Suspension::Failed(message));
@@ -252,18 +284,35 @@ fn attachment(holder: &PoolMachine, slot: i64) -> DesiredAttachment {
 
 /// Returns the number of data disks that a machine declares itself.
 pub fn data_disks(spec: &DCSMachineSpec) -> u32 {
-    let disks = spec.vm_config.as_ref().map(|config| config.dcs_machine_disk_spec.as_slice()).unwrap_or_default();
-    let count = disks.iter().filter(|disk| disk.system_volume != Some(true)).count();
-    u32::try_from(count).unwrap_or(u32::MAX)
+    u32::try_from(data_disk_specs(spec).count()).unwrap_or(u32::MAX)
 }
 
-/// Finds a disk of the VM that becomes the persistent disk in `slot`: the machine's template had more data disks when
-/// the VM was created, and the slot now has the sequence number of a disk that was removed from it.
-fn find_convertible_disk(machine: &DCSMachine, template: &DCSMachineSpec, slot: i64) -> Option<(String, u32)> {
+fn data_disk_specs(spec: &DCSMachineSpec) -> impl Iterator<Item = &DiskSpec> {
+    let disks = spec.vm_config.iter().flat_map(|config| &config.dcs_machine_disk_spec);
+    disks.filter(|disk| disk.system_volume != Some(true))
+}
+
+/// Finds the disk of a VM that becomes a persistent disk: the one with its mount point. Without such a disk, it is the one
+/// with its sequence number, if that was removed from the machine's template.
+fn find_convertible_disk(
+    machine: &DCSMachine,
+    template: Option<&DCSMachineSpec>,
+    declared: &PersistentDisk,
+) -> Option<ConvertibleDisk> {
     let vm = machine.spec.vm_urn.clone().filter(|_| machine.spec.provider_id.is_some())?;
-    let (before, now) = (data_disks(&machine.spec), data_disks(template));
     // The system disk has sequence number 1; the data disks follow.
-    (2..=before.saturating_add(1)).find(|sequence| slot_of(*sequence, now) == Some(slot)).map(|sequence| (vm, sequence))
+    let disks = || data_disk_specs(&machine.spec).zip(2..);
+    let by_sequence = || {
+        let template = template?;
+        let is_removed =
+            |disk: &DiskSpec| disk.path.is_none() || data_disk_specs(template).all(|it| it.path != disk.path);
+        disks().find(|(disk, sequence)| {
+            slot_of(*sequence, data_disks(template)) == Some(declared.slot) && is_removed(disk)
+        })
+    };
+    let by_path = disks().find(|(disk, _)| disk.path.is_some() && disk.path == declared.path);
+    let (disk, sequence) = by_path.or_else(by_sequence)?;
+    Some(ConvertibleDisk { vm, sequence, path: disk.path.clone() })
 }
 
 /// Returns the persistent disks that the pool declares for an entry.
@@ -278,68 +327,62 @@ fn disks_of(entry: &PoolEntry) -> &[PersistentDisk] {
 #[cfg(test)]
 mod tests {
     use rstest::rstest;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 
-    fn object<K: serde::de::DeserializeOwned>(kind: &str, deleting: bool, spec: &Value) -> K {
-        let mut metadata = json!({"name": "c", "namespace": "ns", "labels": {labels::CLUSTER_NAME: "c"}});
-        if deleting {
-            metadata["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        }
-        serde_json::from_value(json!({"kind": kind, "metadata": metadata, "spec": spec,
-            "apiVersion": if kind == "Cluster" { "cluster.x-k8s.io/v1beta2" } else { "infrastructure.cluster.x-k8s.io/v1beta1" }}))
-        .unwrap()
-    }
-
-    /// Cases are the state of the Cluster while its `DCSCluster` is being deleted. Expected: whether an unused volume
-    /// is deleted, and whether the site must not be called.
+    /// Cases: whether entry, pool and `DCSCluster` were deleted, and the Cluster, which may be missing.
     #[rstest]
-    #[case::cluster_deleted(Some(true), (true, false))]
-    #[case::cluster_exists(Some(false), (false, false))]
-    #[case::cluster_missing(None, (false, true))]
-    fn deletes_volume_only_with_its_cluster(#[case] cluster: Option<bool>, #[case] expected: (bool, bool)) {
-        let infra: DCSCluster = object(
-            "DCSCluster",
-            true,
-            &json!({"networkType": "kube-ovn",
-            "controlPlaneLoadBalancer": {"type": "external", "host": "h", "port": 6443},
-            "credentialSecretRef": {"name": "login"}}),
-        );
-        let cluster: Option<Cluster> = cluster.map(|deleting| object("Cluster", deleting, &json!({})));
-        let (infra, cluster) = (Some(&infra), cluster.as_ref());
-        assert_eq!((is_ending(infra, cluster), suspension(infra, cluster, None, false).is_some()), expected);
-        assert_eq!(suspension(infra, cluster, None, true), None, "its entry or pool was deleted");
+    #[case::cluster_deleted([false, false, true], Some(true), true)]
+    #[case::all_deleted([false, true, false], Some(true), true)]
+    #[case::infra_alone([false, false, true], Some(false), false)]
+    #[case::pool_alone([false, true, false], Some(false), false)]
+    #[case::entry_alone([true, false, false], Some(false), false)]
+    #[case::all_but_the_cluster([true, true, true], Some(false), false)]
+    #[case::cluster_missing([false, false, true], None, false)]
+    #[case::cluster_not_restored_yet([true, false, false], None, false)]
+    #[case::pool_of_lost_cluster([false, true, false], None, true)]
+    fn deletes_volume_only_with_its_cluster_or_on_request(
+        #[case] deleted: [bool; 3],
+        #[case] of_cluster: Option<bool>,
+        #[case] expected: bool,
+    ) {
+        let [of_entry, of_pool, of_infra] = deleted;
+        let removal = Removal { of_entry, of_pool, of_infra, of_cluster, is_requested: false };
+        assert_eq!(removal.ends_volume(), expected);
+        assert_eq!(Removal { is_requested: true, ..removal }.ends_volume(), expected || of_entry || of_pool);
     }
 
-    fn spec(data_disks: usize) -> DCSMachineSpec {
-        let mut disks = vec![json!({"quantity": 0, "systemVolume": true})];
-        disks.resize(data_disks + 1, json!({"quantity": 10}));
+    /// Returns a spec with a data disk for each letter, which is its mount point.
+    fn spec(paths: &str) -> DCSMachineSpec {
+        let data = paths.chars().map(|path| json!({"quantity": 10, "path": format!("/{path}")}));
+        let disks: Vec<_> = [json!({"quantity": 0, "systemVolume": true})].into_iter().chain(data).collect();
         serde_json::from_value(json!({"vmTemplateName": "t", "ipHostPoolRef": {"name": "p"}, "vmConfig": {
             "dcsMachineCpuSpec": {"quantity": 4}, "dcsMachineMemorySpec": {"quantity": 8192}, "dcsMachineDiskSpec": disks}}))
         .unwrap()
     }
 
-    /// Example of the documented migration: the VM has system, kubelet, etcd, containerd and cpaas disks, and the new
-    /// template keeps two data disks.
     #[rstest]
-    #[case::cpaas(4, 2, 1, Some(5))]
-    #[case::containerd(4, 2, 0, Some(4))]
-    #[case::beyond_the_old_disks(4, 2, 2, None)]
-    #[case::template_unchanged(4, 4, 0, None)]
-    #[case::template_grew(2, 4, 0, None)]
-    #[case::all_given_up(2, 0, 0, Some(2))]
-    fn finds_disk_removed_from_template(
-        #[case] before: usize,
-        #[case] now: usize,
+    #[case::last("abcd", "ab", 1, "/d", Some((5, "/d")))]
+    #[case::first("ab", "b", 0, "/a", Some((2, "/a")))]
+    #[case::pool_changed_before_template("ab", "ab", 0, "/a", Some((2, "/a")))]
+    #[case::typo_in_path("ab", "a", 0, "/x", Some((3, "/b")))]
+    #[case::disk_remains_in_template("ab", "b", 0, "/x", None)]
+    #[case::beyond_the_old_disks("abcd", "ab", 2, "/x", None)]
+    #[case::new_disk("ab", "ab", 0, "/x", None)]
+    fn converts_disk_with_the_same_mount_point(
+        #[case] before: &str,
+        #[case] now: &str,
         #[case] slot: i64,
-        #[case] expected: Option<u32>,
+        #[case] path: &str,
+        #[case] expected: Option<(u32, &str)>,
     ) {
+        let declared = PersistentDisk { slot, path: Some(path.to_owned()), ..PersistentDisk::default() };
         let mut machine = DCSMachine::new("m", spec(before));
         machine.spec.vm_urn = Some("urn:vm".into());
-        assert_eq!(find_convertible_disk(&machine, &spec(now), slot), None, "not before it runs");
+        assert_eq!(find_convertible_disk(&machine, Some(&spec(now)), &declared), None, "not before it runs");
         machine.spec.provider_id = Some("dcs://m".into());
-        let found = find_convertible_disk(&machine, &spec(now), slot);
-        assert_eq!(found.map(|(_, sequence)| sequence), expected);
+        let found = find_convertible_disk(&machine, Some(&spec(now)), &declared);
+        assert_eq!(found.as_ref().map(|disk| (disk.sequence, disk.path.as_deref().unwrap())), expected);
     }
 }

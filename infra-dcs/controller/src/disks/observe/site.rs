@@ -68,7 +68,7 @@ impl DiskReconciler {
                 .then_some(name.as_str()),
             holder: disk.holder.as_ref().map(|holder| (holder.name.as_str(), holder.uid.as_str())),
             data_disks: disk.holder.as_ref().map_or(0, |holder| data_disks(&holder.machine.spec)),
-            convertible_disk: disk.convertible_disk.as_ref().map(|(vm, sequence)| (vm.as_str(), *sequence)),
+            convertible_disk: disk.convertible_disk.as_ref(),
             ending: disk.ending,
             recreate: disk.recreate,
             busy: { vms }.any(|vm| busy.contains(vm)),

@@ -13,7 +13,7 @@ use super::{DATA_DISKS, Model, NAME, attach, declared, mark};
 use crate::{
     api::pool::{DiskPhase, PersistentDisk, PersistentDiskStatus},
     disks::{
-        decide::{Decision, DesiredAttachment, Fact, Facts, Plan, Reading, decide},
+        decide::{ConvertibleDisk, Decision, DesiredAttachment, Fact, Facts, Plan, Reading, decide},
         outcome::after_call,
         record::{DiskKey, DiskRecord},
     },
@@ -28,7 +28,7 @@ pub(super) struct Fixture {
     pub(super) declared: Option<PersistentDisk>,
     pub(super) attachment: DesiredAttachment,
     pub(super) data_disks: u32,
-    pub(super) convertible_disk: Option<(String, u32)>,
+    pub(super) convertible_disk: Option<ConvertibleDisk>,
     pub(super) is_deleting: bool,
     pub(super) recreate: bool,
     pub(super) unreachable: bool,
@@ -115,7 +115,7 @@ impl Fixture {
                 cluster: Some("c"),
                 holder: Some(("m", "uid-m")),
                 data_disks: self.data_disks,
-                convertible_disk: self.convertible_disk.as_ref().map(|(vm, sequence)| (vm.as_str(), *sequence)),
+                convertible_disk: self.convertible_disk.as_ref(),
                 ending: self.is_deleting && self.attachment == DesiredAttachment::Unclaimed,
                 recreate: self.recreate,
                 busy: false,

@@ -18,7 +18,12 @@ const NAME: &str = "pool-48fbf301";
 const DATA_DISKS: u32 = 2;
 
 fn mark() -> v1::Owner {
-    v1::Owner { resource: "ns/pool/10.0.0.7/0".into(), management_cluster: "mc".into(), ..v1::Owner::default() }
+    v1::Owner {
+        resource: "ns/pool/10.0.0.7/0".into(),
+        management_cluster: "mc".into(),
+        cluster: "ns/c".into(),
+        ..v1::Owner::default()
+    }
 }
 
 fn declared() -> PersistentDisk {

@@ -141,7 +141,9 @@ fn detach_call() -> Call {
         fixture.site.vms.clear();
         fixture.site.volumes.clear();
     }), "VolumeLost")]
-#[case::declared_larger(Fixture::available().but(|fixture| fixture.declared.as_mut().unwrap().quantity_gb = 60), "SizeMismatch")]
+#[case::data_of_other_cluster(Fixture::new().but(|fixture| {
+        fixture.site.add_volume("urn:a", NAME).owner = Some(v1::Owner { cluster: "ns/other".into(), ..mark() });
+    }), "VolumeOfAnother: volume urn:a has the data of Cluster ns/other")]
 #[case::sequence_out_of_range(Fixture::available().but(|fixture| {
         fixture.declared.as_mut().unwrap().slot = 24;
         fixture.attachment = attach("urn:vm");
@@ -276,4 +278,33 @@ fn creates_no_second_volume_after_lost_response() {
     fixture.site.add_volume("urn:late", NAME);
     fixture.settle();
     assert_eq!((fixture.site.calls, fixture.record.unwrap().volume.as_deref()), (1, Some("urn:late")));
+}
+
+#[rstest]
+fn expands_volume_once_despite_crashes(
+    #[values(CrashPoint::Never, CrashPoint::BeforeCall, CrashPoint::BeforeOutcome, CrashPoint::Answer)] cut: CrashPoint,
+) {
+    let mut fixture = Fixture::attached();
+    fixture.settle();
+    fixture.declared.as_mut().unwrap().quantity_gb = 60;
+    fixture.reconcile(cut);
+    fixture.site.finish(true);
+    fixture.settle();
+    assert_eq!((fixture.phase(), fixture.error(), fixture.site.calls), (Some(DiskPhase::Attached), String::new(), 1));
+    assert_eq!((fixture.site.volumes[0].size_gib, fixture.record.unwrap().size), (60, 60));
+}
+
+#[test]
+fn keeps_volume_that_is_larger_than_declared() {
+    let mut fixture = Fixture::attached().but(|fixture| fixture.site.volume("urn:v").unwrap().size_gib = 80);
+    fixture.settle();
+    assert_eq!((fixture.phase(), fixture.site.calls), (Some(DiskPhase::Attached), 0));
+}
+
+#[test]
+fn marks_volume_again_after_a_move() {
+    let earlier = v1::Owner { management_cluster: "earlier".into(), ..mark() };
+    let mut fixture = Fixture::attached().but(|fixture| fixture.site.volume("urn:v").unwrap().owner = Some(earlier));
+    fixture.settle();
+    assert_eq!((fixture.site.volumes[0].owner.clone(), fixture.site.calls), (Some(mark()), 1));
 }

@@ -4,7 +4,10 @@ use rstest::rstest;
 use super::{CrashPoint, Fixture, NAME, attach, declared, detach, mark};
 use crate::{
     api::pool::{DiskPhase, PersistentDisk},
-    disks::{decide::DesiredAttachment, sequence::slot_of},
+    disks::{
+        decide::{ConvertibleDisk, DesiredAttachment},
+        sequence::slot_of,
+    },
 };
 
 #[rstest]
@@ -62,8 +65,9 @@ fn old_machine() -> Fixture {
     fixture.site.plug("urn:cpaas", "urn:old", 5);
     fixture.attachment = attach("urn:old");
     fixture.data_disks = 4;
-    fixture.convertible_disk = Some(("urn:old".into(), 5));
-    fixture.declared = Some(PersistentDisk { slot: 1, ..declared() });
+    fixture.convertible_disk =
+        Some(ConvertibleDisk { vm: "urn:old".into(), sequence: 5, path: Some("/var/cpaas".into()) });
+    fixture.declared = Some(PersistentDisk { slot: 1, path: Some("/var/cpaas".into()), ..declared() });
     fixture
 }
 
@@ -102,7 +106,8 @@ fn converts_disk_of_old_template() {
     }, "it is on datastore ds-1, but datastoreName is ds-2")]
 #[case::store_cluster(|fixture: &mut Fixture| fixture.declared.as_mut().unwrap().datastore_cluster_name = Some("x".into()), "it is on datastore cluster dsc, but datastoreClusterName is x")]
 #[case::bus(|fixture: &mut Fixture| fixture.declared.as_mut().unwrap().pci_type = Some("SCSI".into()), "it is on bus IDE, but pciType is SCSI")]
-#[case::no_such_disk(|fixture: &mut Fixture| fixture.convertible_disk = Some(("urn:old".into(), 4)), "VM urn:old has no disk with sequence number 4")]
+#[case::path(|fixture: &mut Fixture| fixture.declared.as_mut().unwrap().path = Some("/var/log".into()), "its mount point is /var/cpaas, but path is /var/log")]
+#[case::no_such_disk(|fixture: &mut Fixture| fixture.convertible_disk.as_mut().unwrap().sequence = 4, "VM urn:old has no disk with sequence number 4")]
 fn rejects_conversion_until_declaration_matches(#[case] break_declaration: fn(&mut Fixture), #[case] expected: &str) {
     let mut fixture = old_machine();
     let valid = fixture.clone();
@@ -120,13 +125,9 @@ fn rejects_conversion_until_declaration_matches(#[case] break_declaration: fn(&m
         (None, Some("urn:old")),
         "its VM must not be deleted yet"
     );
-    // Thin provisioning, file system, path and options are not compared, nor a bus that is not declared.
-    fixture.declared = Some(PersistentDisk {
-        is_thin: Some(true),
-        format: Some("xfs".into()),
-        path: Some("/var/cpaas".into()),
-        ..valid.declared.unwrap()
-    });
+    // Thin provisioning, file system and options are not compared, nor a bus that is not declared.
+    fixture.declared =
+        Some(PersistentDisk { is_thin: Some(true), format: Some("xfs".into()), ..valid.declared.unwrap() });
     fixture.convertible_disk = valid.convertible_disk;
     fixture.reconcile(CrashPoint::Never);
     assert_eq!(fixture.phase(), Some(DiskPhase::Attached));

@@ -101,6 +101,11 @@ impl Model {
                 found.bound = true;
                 vm.clone()
             }
+            Call::Mark { volume, .. } => {
+                self.volume(volume).unwrap().owner = Some(mark());
+                return Ok(v1::Task::default());
+            }
+            Call::Grow { vm, .. } => vm.clone(),
             Call::Detach { volume, vm } => {
                 if self.vm(vm).is_none_or(|vm| vm.state() != PowerState::Stopped) {
                     self.violations.push(format!("{volume} was pulled out of a VM that is not stopped"));
@@ -160,7 +165,8 @@ impl Model {
                     self.deleted.push(urn);
                 }
                 (Call::Delete(urn), false) => self.volume(&urn).unwrap().usable = true,
-                (Call::Detach { .. } | Call::Adopt(_), _) => {}
+                (Call::Grow { volume, gib, .. }, true) => self.volume(&volume).unwrap().size_gib = gib,
+                (Call::Detach { .. } | Call::Grow { .. } | Call::Adopt(_) | Call::Mark { .. }, _) => {}
             }
         }
     }

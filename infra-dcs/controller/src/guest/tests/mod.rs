@@ -62,6 +62,7 @@ fn render_with(
         machine: "c1-cp-x7k2p",
         instance: "0b7c1f0e-8d2f-4a39-9c1a-2f6d3b5a9e10",
         hostname: "node-1",
+        failure_domain: "zone-a",
         network: &network,
         nics: &attached(),
         disks: &disks,
@@ -209,14 +210,11 @@ fn keeps_jinja_expressions() {
 }
 
 #[test]
-fn keeps_encryption_configuration_of_user() {
-    let data = rendered(Format::Ignition, &ignition_data(), Some("generated"));
-    let document = ::ignition::parse(&data.user_data).unwrap();
-    assert_eq!(document.file(ENCRYPTION_PATH).unwrap().content().unwrap(), b"the user's own\n");
-    let plain = br#"{"ignition":{"version":"3.2.0"}}"#;
-    let data = rendered(Format::Ignition, plain, Some("generated"));
-    let document = ::ignition::parse(&data.user_data).unwrap();
-    assert_eq!(document.file(ENCRYPTION_PATH).unwrap().content().unwrap(), b"generated");
+fn writes_the_chosen_encryption_configuration() {
+    for (chosen, expected) in [(None, "the user's own\n"), (Some("generated"), "generated")] {
+        let document = ::ignition::parse(&rendered(Format::Ignition, &ignition_data(), chosen).user_data).unwrap();
+        assert_eq!(document.file(ENCRYPTION_PATH).unwrap().content().unwrap(), expected.as_bytes());
+    }
 }
 
 fn balancer(change: &Value) -> LoadBalancer {

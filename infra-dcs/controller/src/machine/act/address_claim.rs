@@ -2,10 +2,8 @@
 
 use cluster_api::{
     ipam::{IPAddressClaim, IPAddressClaimSpec},
-    labels, owner,
     v1beta2::ContractReference,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{ResourceExt, api::ObjectMeta};
 use manager::{ObjectKey, Outcome, ReconcileError, fault};
 use serde_json::{Value, json};
@@ -15,7 +13,7 @@ use crate::{
     api::ADDRESS_CLAIM_FINALIZER,
     machine::{
         MachineContext, MachineReconciler,
-        decide::{Step, protects_address},
+        decide::{Step, claim_metadata, protects_address},
     },
 };
 
@@ -23,17 +21,9 @@ impl MachineReconciler {
     pub(super) async fn create_address_claim(&self, context: &MachineContext) -> StepResult {
         let Some(cluster) = context.cluster.as_deref() else { return Ok(None) };
         let pool = &context.machine.spec.ip_host_pool_ref;
-        let machine = OwnerReference { controller: Some(true), ..owner::reference(&*context.machine) };
-        let metadata = ObjectMeta {
-            name: Some(context.key.name.clone()),
-            namespace: Some(context.key.namespace.clone()),
-            labels: Some([(labels::CLUSTER_NAME.to_owned(), cluster.name_any())].into()),
-            finalizers: Some(vec![ADDRESS_CLAIM_FINALIZER.to_owned()]),
-            // A foreground deletion of the machine deletes objects that have no other owner before the VM. IPAM
-            // providers release the address of a claim that is being deleted, whatever finalizers it has.
-            owner_references: Some(vec![machine, owner::reference(cluster)]),
-            ..ObjectMeta::default()
-        };
+        let (name, namespace) = (Some(context.key.name.clone()), Some(context.key.namespace.clone()));
+        let metadata =
+            claim_metadata(&context.machine, cluster, &ObjectMeta { name, namespace, ..ObjectMeta::default() });
         let pool_ref = ContractReference {
             api_group: pool.group().to_owned(),
             kind: pool.kind().to_owned(),
@@ -44,10 +34,17 @@ impl MachineReconciler {
         fault::around("machine-create-address-claim", self.writer.create(&claim)).await.map(|_| None)
     }
 
-    /// Deletes, releases or retains the claim.
-    pub(super) async fn end_address_claim(&self, context: &MachineContext, step: &Step) -> StepResult {
+    /// Repairs, deletes, releases or retains the claim.
+    pub(super) async fn change_address_claim(&self, context: &MachineContext, step: &Step) -> StepResult {
         let Some(claim) = context.address_claim.as_deref() else { return Ok(None) };
         match step {
+            Step::RepairAddressClaim => {
+                let Some(cluster) = context.cluster.as_deref() else { return Ok(None) };
+                let ObjectMeta { labels, finalizers, owner_references, .. } =
+                    claim_metadata(&context.machine, cluster, &claim.metadata);
+                let patch = json!({"metadata": {"labels": labels, "finalizers": finalizers, "ownerReferences": owner_references}});
+                fault::around("machine-repair-address-claim", self.writer.merge(claim, patch)).await?;
+            }
             Step::DeleteAddressClaim => {
                 fault::around("machine-delete-address-claim", self.writer.delete(claim)).await?;
             }

@@ -2,20 +2,17 @@
 
 use std::sync::Arc;
 
-use cluster_api::v1beta2::Cluster;
 use crypto::pki::{self, EncryptionAlgorithm};
 use dcs_proto::v1;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kubeadm::pki::Purpose;
-use manager::{ObjectKey, ReconcileError, fault, secrets};
-use serde_json::Value;
+use manager::{ObjectKey, ReconcileError, secrets};
 use zeroize::Zeroizing;
 
 use crate::{
     api::{DCSMachine, cluster::LoadBalancer, machine::NetworkConfig},
     disks::{data_disks, declared, readiness},
-    encryption,
     guest::{self, Format, KubeletCertificate, RenderError},
     machine::{
         MachineContext, MachineReconciler,
@@ -66,13 +63,13 @@ impl MachineReconciler {
             Ok(format) => format,
             Err(error) => return failed(error.to_string()),
         };
-        let encryption = if owner.is_control_plane() {
-            match self.encryption(context, brings_encryption(format, value)).await? {
-                Ok(encryption) => encryption,
+        let (encryption, keys) = if owner.is_control_plane() {
+            match self.encryption(context, guest::encryption_file(format, value)).await? {
+                Ok((text, keys)) => (text, Some(keys)),
                 Err(blocked) => return Ok(Err(blocked)),
             }
         } else {
-            None
+            (None, None)
         };
         let infra = context.infra.as_ref().filter(|_| owner.is_control_plane());
         let balancer = infra.map(|infra| &infra.spec.control_plane_load_balancer);
@@ -88,6 +85,7 @@ impl MachineReconciler {
             machine: &context.key.name,
             instance: &attempt.id,
             hostname: &hostname,
+            failure_domain: context.failure_domain().unwrap_or_default(),
             network: &network,
             nics: &vm.nics,
             disks: &disks,
@@ -99,89 +97,24 @@ impl MachineReconciler {
             value,
         });
         let slots = disks.iter().filter_map(guest::Disk::slot).collect();
-        let content = Media { data: media::digest_of(value), slots, load_balancer_image, ..Media::default() };
+        let content =
+            Media { data: media::digest_of(value), slots, load_balancer_image, encryption: keys, ..Media::default() };
         match rendered {
             Ok(data) => Ok(Ok((data, content))),
             Err(error) => failed(error.to_string()),
         }
     }
 
-    /// Returns the cluster's encryption configuration: from the referenced Secret, otherwise from a Secret that is
-    /// generated once per cluster. Returns `None` if that Secret is missing and the boot data contains the file.
-    ///
-    /// The Secret is read from the API server, not from the cache, so that the next machine gets rotated keys.
-    async fn encryption(
-        &self,
-        context: &MachineContext,
-        brings_own: bool,
-    ) -> Result<Result<Option<Zeroizing<String>>, Blocked>, ReconcileError> {
-        let own = context.infra.as_ref().and_then(|infra| infra.spec.encryption_provider_config_ref.clone());
-        let Some(cluster) = context.cluster.as_deref() else {
-            return Ok(Err(blocked(types::MEDIA, "ClusterNotFound", "the Cluster of the machine does not exist")));
-        };
-        let name = own.as_ref().map_or_else(|| encryption::secret_name(cluster), |reference| reference.name.clone());
-        let secret = match self.secrets.get_live(&context.key.with_name(&name)).await? {
-            Some(secret) => secret,
-            None if own.is_some() => {
-                let message = format!("Secret {name} of encryptionProviderConfigRef does not exist");
-                return Ok(Err(blocked(types::MEDIA, "SecretNotFound", message)));
-            }
-            None if !self.is_encrypted(context, cluster) => {
-                let secret = encryption::new_secret(cluster)?;
-                let uid = cluster.metadata.uid.clone().unwrap_or_default();
-                let created = self.writer.create_secret(&secret, &uid);
-                Arc::new(fault::around("machine-create-encryption-secret", created).await?)
-            }
-            None if brings_own => return Ok(Ok(None)),
-            None => {
-                return Ok(Err(blocked(types::MEDIA, "EncryptionKeyMissing", encryption::describe_missing(cluster))));
-            }
-        };
-        let Some(text) = secrets::value(&secret, encryption::KEY).and_then(|bytes| std::str::from_utf8(bytes).ok())
-        else {
-            let message = format!("Secret {name} does not have the key {}", encryption::KEY);
-            return Ok(Err(blocked(types::MEDIA, "SecretInvalid", message)));
-        };
-        Ok(Ok(Some(Zeroizing::new(text.to_owned()))))
-    }
-
-    /// Returns whether a control plane machine of the cluster has booted with an encryption key.
-    fn is_encrypted(&self, context: &MachineContext, cluster: &Cluster) -> bool {
-        encryption::is_in_use(cluster, self.other_machines(context).iter().map(AsRef::as_ref))
-    }
-
     /// Returns the other machines of the cluster.
-    fn other_machines(&self, context: &MachineContext) -> Vec<Arc<DCSMachine>> {
+    pub(super) fn other_machines(&self, context: &MachineContext) -> Vec<Arc<DCSMachine>> {
         let clusters = context.cluster.iter().map(|cluster| ObjectKey::of(&**cluster));
         let machines = clusters.flat_map(|cluster| self.caches.machines_of_cluster(&cluster));
         machines.filter(|machine| ObjectKey::of(&**machine) != context.key).collect()
     }
 }
 
-fn format_of(bootstrap: &Secret) -> Result<Format, RenderError> {
+pub(super) fn format_of(bootstrap: &Secret) -> Result<Format, RenderError> {
     Format::parse(secrets::value(bootstrap, "format").and_then(|format| std::str::from_utf8(format).ok()))
-}
-
-/// Returns whether the boot data in a bootstrap Secret contains an encryption configuration.
-pub fn has_encryption(bootstrap: &Secret) -> bool {
-    let value = secrets::value(bootstrap, "value").unwrap_or_default();
-    format_of(bootstrap).is_ok_and(|format| brings_encryption(format, value))
-}
-
-/// Returns whether the boot data contains an encryption configuration. Parse errors count as false here;
-/// `guest::render` reports them.
-fn brings_encryption(format: Format, value: &[u8]) -> bool {
-    match format {
-        Format::Ignition => {
-            ignition::parse(value).is_ok_and(|document| document.file(guest::ENCRYPTION_PATH).is_some())
-        }
-        Format::CloudConfig => {
-            let text = std::str::from_utf8(value).unwrap_or_default();
-            let document: Value = serde_saphyr::from_str(text).unwrap_or_default();
-            let mut files = document["write_files"].as_array().into_iter().flatten();
-            files.any(|file| file["path"] == guest::ENCRYPTION_PATH)
-        }
-    }
 }
 
 /// Returns the disks of the `DCSMachine` and of its pool entry, as the VM has them.
@@ -240,6 +173,7 @@ mod tests {
                 guest::ENCRYPTION_PATH
             )
         };
+        let brings_encryption = |format, value: &[u8]| guest::encryption_file(format, value).is_some();
         for (path, expected) in [(guest::ENCRYPTION_PATH, true), ("/etc/other", false)] {
             assert_eq!(brings_encryption(Format::Ignition, ignition(path).as_bytes()), expected);
             assert_eq!(brings_encryption(Format::CloudConfig, cloud(path).as_bytes()), expected);

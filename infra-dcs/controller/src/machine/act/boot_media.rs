@@ -9,11 +9,13 @@ use serde_json::json;
 use super::StepResult;
 use crate::{
     api::machine::BootMediaLayout,
+    disks::readiness,
     machine::{
         MachineContext, MachineReconciler,
         decide::{blocked_by_error, types},
         media,
         record::{MachineRecord, Media, Work},
+        volumes,
     },
     site::Site,
 };
@@ -69,9 +71,11 @@ impl MachineReconciler {
                     until: in_doubt.then(|| media::latest_upload_end(self.clock.now())),
                     ..content
                 };
+                let (persistent, _) = readiness::surviving_volumes(context.pool.as_deref());
                 self.record("machine-record-media", &context, |record| {
                     record.uploading = false;
                     record.media = Some(media);
+                    record.volumes = volumes::of_clone(&context.machine.spec, vm, &persistent);
                 })
                 .await
             }
@@ -99,7 +103,14 @@ impl MachineReconciler {
             Err(error) if error.reason != Reason::NotFound => {
                 Ok(Some(blocked_by_error(types::DETACHED, "deleting the boot medium", &error)))
             }
-            _ => {
+            answer => {
+                // Without a record of the medium or of its upload, there is none.
+                let may_exist = context.record.media.is_some() || context.record.uploading;
+                let media = Media { remains: may_exist && answer.is_ok_and(|answer| answer.unlisted), ..media };
+                if media.remains {
+                    self.emit_warning(context, "Booting", "BootMediumRemains", &media::describe_remaining(&media))
+                        .await;
+                }
                 self.record("machine-record-media-deleted", context, |record| {
                     // Keep the creation task: the next attempt reports why this one failed.
                     record.task = record.task.take().filter(|task| task.work == Work::Create);

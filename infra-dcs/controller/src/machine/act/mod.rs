@@ -4,9 +4,9 @@
 mod address_claim;
 mod boot_data;
 mod boot_media;
+mod encryption_key;
 mod vm;
 
-pub use boot_data::has_encryption;
 use cluster_api::{conditions::ConditionUpdate, paused};
 use dcs_proto::v1;
 use jiff::Timestamp;
@@ -25,6 +25,7 @@ use crate::{
     api::{self, DCSIpHostnamePool, DCSMachine, DCSMachineStatus, MACHINE_FINALIZER, POOL_FINALIZER, pool::PoolEntry},
     guest,
     ip_claims::{self, EntryChoice, IpClaim, IpClaims},
+    requests,
 };
 
 /// Names of all effects of this controller. Crash tests interrupt the controller at each of them.
@@ -34,6 +35,7 @@ pub const EFFECTS: &[&str] = &[
     "machine-record-entry",
     "machine-forget-entry",
     "machine-create-address-claim",
+    "machine-repair-address-claim",
     "machine-delete-address-claim",
     "machine-release-address-claim",
     "machine-retain-address-claim",
@@ -61,6 +63,8 @@ pub const EFFECTS: &[&str] = &[
     "machine-provision",
     "machine-reset",
     "machine-record-reset",
+    "machine-mark",
+    "machine-record-marked",
     "machine-record-missing",
     "machine-detach-media",
     "machine-record-detached",
@@ -72,6 +76,8 @@ pub const EFFECTS: &[&str] = &[
     "machine-restart-begin",
     "machine-restart-stopped",
     "machine-restart-end",
+    "machine-detach-volume",
+    "machine-record-detaching",
     "machine-delete",
     "machine-record-deleting",
     "machine-next-attempt",
@@ -103,9 +109,10 @@ impl MachineReconciler {
             }
             Step::ClaimEntry(entry) => self.claim(context, &entry).await,
             Step::CreateAddressClaim => self.create_address_claim(context).await,
-            Step::DeleteAddressClaim | Step::ReleaseAddressClaim | Step::RetainAddressClaim => {
-                self.end_address_claim(context, &step).await
-            }
+            Step::RepairAddressClaim
+            | Step::DeleteAddressClaim
+            | Step::ReleaseAddressClaim
+            | Step::RetainAddressClaim => self.change_address_claim(context, &step).await,
             Step::ReleaseEntry => self.change_claims("machine-release-entry", context, false).await,
             Step::RetainEntry => self.retain(context).await,
             Step::AdoptVm(urn) => {
@@ -139,6 +146,7 @@ impl MachineReconciler {
             Step::ResolvePlacement => self.resolve(context, &site).await,
             Step::UploadMedia(vm) => self.upload_media(context, &site, &vm).await,
             Step::CreateVm => self.create(context, &site).await,
+            Step::Mark => self.mark(context, &site).await,
             Step::DeleteMedia => self.delete_media(context, &site).await,
             step => self.call_vm(context, &site, &step).await,
         }
@@ -149,6 +157,8 @@ impl MachineReconciler {
         let write = async |pool: &DCSIpHostnamePool| {
             let mut held = ip_claims::from_pool(pool);
             let ip = self.still_free(context, pool, &held, entry)?;
+            // The machine may have given up an entry that was removed from the pool.
+            held.retain(|_, claim| !claim.is_held_by(&context.key.name));
             held.insert(ip, IpClaim::new(&context.key.name));
             let mut finalizers = pool.metadata.finalizers.clone().unwrap_or_default();
             if !finalizers.iter().any(|finalizer| finalizer == POOL_FINALIZER) {
@@ -171,13 +181,14 @@ impl MachineReconciler {
         entry: &PoolEntry,
     ) -> Result<String, ReconcileError> {
         let name = &context.key.name;
-        if held.get(entry.ip()).is_none_or(|claim| claim.is_held_by(name)) {
+        if context.record.ip().is_some() && held.get(entry.ip()).is_none_or(|claim| claim.is_held_by(name)) {
             return Ok(entry.ip().to_owned());
         }
         if context.record.ip().is_none()
-            && let EntryChoice::Free(other) = ip_claims::choose_entry(pool, name, &self.recorded(context))
+            && let EntryChoice::Free(entry) | EntryChoice::Held(entry) =
+                ip_claims::choose_entry(pool, name, context.infra_name(), &self.recorded(context))
         {
-            return Ok(other.ip().to_owned());
+            return Ok(entry.ip().to_owned());
         }
         let message = format!("another machine has claimed entry {} of pool {}", entry.ip(), pool.name_any());
         Err(ReconcileError::new(ErrorCategory::Conflict, message))
@@ -186,10 +197,11 @@ impl MachineReconciler {
     /// Keeps the pool entry for a VM that continues to run after the deletion of its machine.
     async fn retain(&self, context: &MachineContext) -> StepResult {
         let (urn, ip) = (context.vm_urn(), context.ip().unwrap_or_default());
-        let (pool, release) = (&context.machine.spec.ip_host_pool_ref.name, ip_claims::RELEASE);
+        let (pool, release) = (&context.machine.spec.ip_host_pool_ref.name, requests::RELEASE_ENTRIES);
+        let item = if urn.is_empty() { &ip } else { &urn };
         let note = format!(
             "VM {urn} was kept at the site, and its IP address {ip} remains in use; to release the address, delete the \
-             VM, then set annotation {release} of DCSIpHostnamePool {pool} to {ip}"
+             VM, then set annotation {release} of DCSIpHostnamePool {pool} to {item}"
         );
         self.emit_warning(context, "Deleting", events::VM_RETAINED, &note).await;
         self.change_claims("machine-retain-entry", context, true).await
@@ -206,7 +218,9 @@ impl MachineReconciler {
                     let claim = IpClaim { vm: context.vm_urn(), ..IpClaim::new(&context.key.name) };
                     held.entry(ip).or_insert(claim);
                 }
-                held.values_mut().filter(|claim| own(claim)).for_each(|claim| claim.retained = true);
+                for claim in held.values_mut().filter(|claim| own(claim)) {
+                    (claim.retained, claim.vm) = (true, context.vm_urn());
+                }
             } else {
                 let released: Vec<_> = held.iter().filter(|(_, claim)| own(claim)).map(|(ip, _)| ip.clone()).collect();
                 for ip in released {
@@ -307,7 +321,9 @@ pub(super) fn changed_record(
     let record = record.clone();
     Some(match step {
         Step::RecordEntry(network) => {
-            ("machine-record-entry", MachineRecord { network: Some((**network).clone()), ..record })
+            // The names of an entry that was changed are resolved again.
+            let placement = record.placement.clone().filter(|_| record.network.is_none());
+            ("machine-record-entry", MachineRecord { network: Some((**network).clone()), placement, ..record })
         }
         Step::RestoreRecord(restored) => ("machine-record-entry", (**restored).clone()),
         Step::ForgetEntry => ("machine-forget-entry", MachineRecord { network: None, placement: None, ..record }),
@@ -324,8 +340,8 @@ pub(super) fn changed_record(
             let stop = Some(Shutdown { since: now, without_tools: false });
             ("machine-record-stop", MachineRecord { stop, ..record })
         }
-        Step::BeginRestart(requested_at) => {
-            let restart = Some(Restart { requested_at: *requested_at, completed_at: None });
+        Step::BeginRestart(request) => {
+            let restart = Some(Restart { requested_at: request.at, number: request.number, completed_at: None });
             let stop = Some(Shutdown { since: now, without_tools: false });
             ("machine-restart-begin", MachineRecord { restart, stop, task: None, ..record })
         }

@@ -114,6 +114,7 @@ impl MachineReconciler {
             attempt: Some(Attempt { id: self.new_id()?, ..attempt }),
             uploading: false,
             media: None,
+            volumes: Vec::new(),
             moved: false,
             task: None,
             started_at: None,
@@ -121,6 +122,22 @@ impl MachineReconciler {
             ..context.record.clone()
         };
         fault::around("machine-next-attempt", self.patch(context, &record, json!({"vmUrn": null}))).await
+    }
+
+    /// Writes the owner mark of the VM again. A site that refuses it is not asked a second time.
+    pub(super) async fn mark(&self, context: &MachineContext, site: &Site) -> StepResult {
+        let owner = self.owner_mark(context).await?;
+        let call = site.call(|mut client, session| {
+            let request = v1::MarkMachineRequest { session, urn: context.vm_urn(), owner: Some(owner.clone()) };
+            async move { client.mark_machine(request).await }
+        });
+        if let Err(error) = fault::around("machine-mark", call).await {
+            tracing::warn!(%error, "Could not record the management cluster in the description of the VM.");
+            if !matches!(error.reason, Reason::Invalid | Reason::Unsupported) {
+                return Ok(None);
+            }
+        }
+        self.record("machine-record-marked", context, |record| record.marked_for = Some(owner.management_cluster)).await
     }
 
     /// Carries out the steps that consist of one call on the VM, which starts a task.
@@ -133,7 +150,10 @@ impl MachineReconciler {
             Step::PowerOn => (Work::PowerOn, "starting the VM", "machine-record-started"),
             Step::Reset => (Work::Reset, "restarting the VM with its boot medium", "machine-record-reset"),
             Step::PowerOff | Step::ForcePowerOff => (Work::PowerOff, "stopping the VM", "machine-record-stopping"),
-            Step::DeleteVm | Step::DeleteDuplicate(_) => (Work::Delete, "deleting the VM", "machine-record-deleting"),
+            Step::DetachVolume(_) => (Work::DetachVolume, "detaching a volume", "machine-record-detaching"),
+            Step::DeleteVm(_) | Step::DeleteDuplicate(_) => {
+                (Work::Delete, "deleting the VM", "machine-record-deleting")
+            }
             step => return Err(unexpected(step)),
         };
         match self.start_task(context, site, step).await? {
@@ -236,7 +256,20 @@ impl MachineReconciler {
                 });
                 fault::around("machine-power-off", call).await
             }
-            Step::DeleteVm | Step::DeleteDuplicate(_) => {
+            Step::DetachVolume(disk) => {
+                let note = format!(
+                    "volume {} ({}) was not created for the VM, so it is detached and kept",
+                    disk.name, disk.volume_urn
+                );
+                self.emit_warning(context, "Deleting", events::VOLUME_DETACHED, &note).await;
+                let call = site.call(|mut client, session| {
+                    let ((machine_urn, owner, attempt), volume_urn) = (target(), disk.volume_urn.clone());
+                    let request = v1::DetachVolumeRequest { session, machine_urn, volume_urn, owner, attempt };
+                    async move { client.detach_volume(request).await }
+                });
+                fault::around("machine-detach-volume", call).await
+            }
+            Step::DeleteVm(_) | Step::DeleteDuplicate(_) => {
                 let (surviving_volume_urns, surviving_volume_names) =
                     readiness::surviving_volumes(context.pool.as_deref());
                 let call = site.call(|mut client, session| {
@@ -248,6 +281,7 @@ impl MachineReconciler {
                         attempt,
                         surviving_volume_urns: surviving_volume_urns.clone(),
                         surviving_volume_names: surviving_volume_names.clone(),
+                        own_volume_urns: if let Step::DeleteVm(own) = step { own.clone() } else { Vec::new() },
                     };
                     async move { client.delete_machine(request).await }
                 });

@@ -1,23 +1,25 @@
 //! Decides on the `IPAddressClaim` through which an IPAM provider assigns the address of a machine.
 //!
 //! The claim has the name of the machine. It exists until the VM is deleted, because the IPAM provider may assign the
-//! address to another machine as soon as the claim is deleted.
+//! address to another machine as soon as the claim is deleted, whatever finalizers it has. So a webhook refuses the
+//! deletion of a claim that has the finalizer of its machine.
 
 use std::net::Ipv4Addr;
 
 use cluster_api::{
     conditions::ConditionUpdate,
     ipam::{GROUP, IPAddressClaim, IPAddressSpec},
-    owner,
+    labels, owner,
+    v1beta2::Cluster,
 };
-use kube::ResourceExt;
+use kube::{ResourceExt, api::ObjectMeta};
 
 use super::{
-    Decision, Fact, Facts, Step,
+    Decision, Facts, Step,
     conditions::{false_condition, types},
-    plan::{MISSING, plan, require, wait},
+    plan::{MISSING, plan, wait},
 };
-use crate::api::{self, ADDRESS_CLAIM_FINALIZER, DCSMachine, machine::NetworkConfig};
+use crate::api::{self, ADDRESS_CLAIM_FINALIZER, ADDRESS_CLAIM_LABEL, DCSMachine, machine::NetworkConfig};
 
 /// Returns whether a claim was created by this provider and may still be needed.
 pub fn has_finalizer(claim: &IPAddressClaim) -> bool {
@@ -63,14 +65,39 @@ pub(super) fn claim(facts: &Facts<'_>) -> Decision {
         };
         return waiting(reason, message);
     }
-    match require(&facts.address, Fact::Address, "reading the IPAddress") {
-        Err(decision) => decision,
-        Ok(None) => waiting("WaitingForIPAddress", format!("the IPAddress of IPAddressClaim {name} does not exist")),
-        Ok(Some(address)) => match network(address, facts.machine) {
-            Ok(network) => plan(Step::RecordEntry(Box::new(network))),
-            Err(message) => waiting("IPAddressNotSupported", format!("{pool} assigned {message}")),
-        },
+    match facts.address.map(|address| network(address, facts.machine)) {
+        None => waiting("WaitingForIPAddress", format!("the IPAddress of IPAddressClaim {name} does not exist")),
+        Some(Ok(network)) => plan(Step::RecordEntry(Box::new(network))),
+        Some(Err(message)) => waiting("IPAddressNotSupported", format!("{pool} assigned {message}")),
     }
+}
+
+/// Returns the metadata that the claim of a machine must have, in addition to that of others in `existing`.
+pub fn metadata(machine: &DCSMachine, cluster: &Cluster, existing: &ObjectMeta) -> ObjectMeta {
+    let mut metadata = existing.clone();
+    let filter = machine.labels().get(labels::WATCH_FILTER).map(|value| (labels::WATCH_FILTER, value.clone()));
+    let desired = [(labels::CLUSTER_NAME, cluster.name_any()), (ADDRESS_CLAIM_LABEL, String::new())];
+    let desired = desired.into_iter().chain(filter).map(|(name, value)| (name.to_owned(), value));
+    metadata.labels.get_or_insert_default().extend(desired);
+    let finalizers = metadata.finalizers.get_or_insert_default();
+    if !finalizers.iter().any(|finalizer| finalizer == ADDRESS_CLAIM_FINALIZER) {
+        finalizers.push(ADDRESS_CLAIM_FINALIZER.to_owned());
+    }
+    // With the Cluster as a second owner, the claim survives a machine whose finalizer was removed while its VM runs.
+    let owners = metadata.owner_references.get_or_insert_default();
+    for desired in [owner::controller_reference(machine), owner::reference(cluster)] {
+        match owners.iter_mut().find(|known| known.kind == desired.kind) {
+            Some(known) => *known = desired,
+            None => owners.push(desired),
+        }
+    }
+    metadata
+}
+
+/// Restores the metadata of the machine's claim, which a restore from a backup drops.
+pub(super) fn repair(facts: &Facts<'_>) -> Option<Decision> {
+    let claim = facts.address_claim.filter(|claim| is_own(claim) && !is_deleting(claim))?;
+    (metadata(facts.machine, facts.cluster?, &claim.metadata) != claim.metadata).then(|| plan(Step::RepairAddressClaim))
 }
 
 /// Returns the network configuration of a machine with an assigned address. Nodes need an IPv4 address.
@@ -99,17 +126,26 @@ pub(super) fn check(facts: &Facts<'_>) -> Option<Decision> {
     Some(if facts.record.attempt.is_none() { plan(Step::ForgetEntry) } else { wait(lost, Some(MISSING)) })
 }
 
-/// Reports that the claim of a machine's address was deleted.
+/// Reports that the claim of a machine's address was deleted, or has got another address after a restore.
 pub(super) fn find_lost(facts: &Facts<'_>) -> Option<ConditionUpdate> {
+    let ip = facts.record.ip()?;
+    if let Some(other) = facts.address.filter(|address| address.address != ip) {
+        let message = format!(
+            "IPAddressClaim {} now has IP address {}, so {ip} can be assigned to another machine; delete the Machine to \
+             replace it",
+            facts.name(),
+            other.address
+        );
+        return Some(false_condition(types::CLAIMED, "IPAddressChanged", message));
+    }
     let is_claimed = facts.address_claim.is_some_and(|claim| !is_deleting(claim));
     if facts.machine.spec.ip_host_pool_ref.own_pool().is_some() || is_claimed || !facts.has_ipam {
         return None;
     }
     let message = format!(
-        "IPAddressClaim {} was deleted, so IP address {} can be assigned to another machine; delete the Machine to \
+        "IPAddressClaim {} was deleted, so IP address {ip} can be assigned to another machine; delete the Machine to \
          replace it",
-        facts.machine.name_any(),
-        facts.record.ip()?
+        facts.name()
     );
     Some(false_condition(types::CLAIMED, "IPAddressClaimDeleted", message))
 }
@@ -117,7 +153,7 @@ pub(super) fn find_lost(facts: &Facts<'_>) -> Option<ConditionUpdate> {
 /// Deletes the claim after the VM, then removes the finalizer of the machine.
 pub(super) fn release(facts: &Facts<'_>) -> Decision {
     match facts.address_claim {
-        Some(claim) if has_finalizer(claim) && is_deleting(claim) => plan(Step::ReleaseAddressClaim),
+        Some(claim) if has_finalizer(claim) => plan(Step::ReleaseAddressClaim),
         Some(claim) if is_deleting(claim) => wait_for_release(&claim.name_any()),
         Some(claim) if is_own(claim) => plan(Step::DeleteAddressClaim),
         _ => plan(Step::RemoveFinalizer),

@@ -27,6 +27,10 @@ pub mod types {
     pub const BOOTED: &str = "GuestBooted";
     /// The persistent disks are attached to the VM.
     pub const DISKS: &str = crate::disks::readiness::CONDITION;
+    /// Only reported as false: the VM has other network settings than its pool entry.
+    pub const NETWORK: &str = "NetworkUpToDate";
+    /// Only reported as false: the boot medium may still exist.
+    pub const MEDIA_DELETED: &str = "BootMediumDeleted";
     /// The site accepts the credentials.
     pub const CREDENTIALS: &str = "CredentialsValid";
 }

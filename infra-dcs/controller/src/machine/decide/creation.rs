@@ -9,19 +9,16 @@ use dcs_proto::{
 use jiff::SignedDuration;
 
 use super::{
-    Decision, Fact, Facts, Growth, MAX_CREATIONS, ReadError, Reading, Step, address_claim,
-    conditions::{duplicate_ip, false_condition, types},
-    disks,
+    Decision, Fact, Facts, Growth, MAX_CREATIONS, ReadError, Reading, Step,
+    conditions::{false_condition, types},
+    disks, network,
     plan::{MISSING, POLL, SOON, plan, plan_with_condition, require, time_until, wait},
     task::{Progress, progress},
 };
-use crate::{
-    ip_claims::{self, EntryChoice},
-    machine::{
-        media::{self, MediaDeletion},
-        record::{Attempt, Work},
-        request,
-    },
+use crate::machine::{
+    media::{self, MediaDeletion},
+    record::{Attempt, Work},
+    request,
 };
 
 /// Interval at which a queued machine checks its position. A finished creation also enqueues it; the interval covers
@@ -33,9 +30,11 @@ const SETTLE: SignedDuration = SignedDuration::from_secs(60);
 pub(super) fn create(facts: &Facts<'_>) -> Decision {
     let record = facts.record;
     if record.network.is_none() {
-        return claim_entry(facts);
+        return network::claim(facts);
     }
-    if let Some(decision) = check_claim(facts) {
+    // While names are resolved, no call that creates a VM is pending.
+    let is_open = facts.machine.spec.vm_urn.is_none() && (record.attempt.is_none() || record.placement.is_none());
+    if let Some(decision) = network::follow_entry(facts).filter(|_| is_open).or_else(|| network::check_claim(facts)) {
         return decision;
     }
     if let Some(waiting) = disks::check_before_creation(facts) {
@@ -74,60 +73,14 @@ fn start_attempt(facts: &Facts<'_>) -> Decision {
     if facts.record.placement.is_none() {
         return plan(Step::ResolvePlacement);
     }
+    if let Some(waiting) = network::check_holders(facts) {
+        return waiting;
+    }
     if facts.has_permit {
         return plan(Step::BeginAttempt);
     }
     let message = format!("the site is already creating {MAX_CREATIONS} VMs; this machine is queued");
     wait(false_condition(types::PROVISIONED, "WaitingForDeployPermit", message), Some(QUEUE))
-}
-
-fn claim_entry(facts: &Facts<'_>) -> Decision {
-    let name = facts.machine.metadata.name.as_deref().unwrap_or_default();
-    let Some(pool_name) = facts.machine.spec.ip_host_pool_ref.own_pool() else { return address_claim::claim(facts) };
-    let Some(pool) = facts.pool else {
-        let message = format!("DCSIpHostnamePool {pool_name} does not exist");
-        return wait(false_condition(types::CLAIMED, "PoolNotFound", message), Some(MISSING));
-    };
-    if pool.metadata.deletion_timestamp.is_some() {
-        let message = format!("DCSIpHostnamePool {pool_name} is being deleted");
-        return wait(false_condition(types::CLAIMED, "PoolDeleting", message), Some(MISSING));
-    }
-    match ip_claims::choose_entry(pool, name, &facts.recorded) {
-        EntryChoice::Held(entry) => plan(Step::RecordEntry(Box::new(entry.network()))),
-        EntryChoice::Free(entry) => plan(Step::ClaimEntry(entry)),
-        EntryChoice::Exhausted => {
-            let total = pool.spec.pool.len();
-            let in_use = format!("all {total} entries of DCSIpHostnamePool {pool_name} are in use");
-            let Some(release) = ip_claims::next_release(pool) else {
-                let message = format!("{in_use}; add entries or delete machines");
-                return wait(false_condition(types::CLAIMED, "IPPoolExhausted", message), Some(MISSING));
-            };
-            let message = format!("{in_use} or were released recently; the next one can be claimed at {release}");
-            let requeue_after = time_until(facts.now, release).max(MISSING);
-            wait(false_condition(types::CLAIMED, "WaitingForReleaseDelay", message), Some(requeue_after))
-        }
-    }
-}
-
-/// Handles a recorded entry that the pool does not assign to this machine. If the pool has lost its record, the machine
-/// claims the entry again; the first machine to do so gets it.
-fn check_claim(facts: &Facts<'_>) -> Option<Decision> {
-    if facts.machine.spec.ip_host_pool_ref.own_pool().is_none() {
-        return address_claim::check(facts);
-    }
-    let (pool, ip) = (facts.pool?, facts.record.ip()?);
-    let name = facts.machine.metadata.name.as_deref().unwrap_or_default();
-    let Some(claim) = ip_claims::from_pool(pool).remove(ip) else {
-        let entry = pool.spec.pool.iter().find(|entry| entry.ip() == ip)?;
-        return Some(plan(Step::ClaimEntry(entry.clone())));
-    };
-    if claim.machine == name {
-        return None;
-    }
-    if facts.record.attempt.is_none() {
-        return Some(plan(Step::ForgetEntry));
-    }
-    Some(wait(duplicate_ip(ip, &claim.machine), Some(MISSING)))
 }
 
 fn find_or_create(facts: &Facts<'_>) -> Decision {
@@ -136,7 +89,10 @@ fn find_or_create(facts: &Facts<'_>) -> Decision {
         Err(decision) => return decision,
     };
     match found.as_slice() {
-        [] => address_in_use(facts).unwrap_or_else(|| plan(Step::CreateVm)),
+        [] => network::follow_entry(facts)
+            .or_else(|| network::check_holders(facts))
+            .or_else(|| network::check_site(facts))
+            .unwrap_or_else(|| plan(Step::CreateVm)),
         [one] => plan(Step::AdoptVm(one.urn.clone())),
         several => duplicates(several),
     }
@@ -167,24 +123,6 @@ fn duplicates(found: &[v1::Machine]) -> Decision {
         }
         Some(_) => wait(false_condition(types::PROVISIONED, "DeletingSpareVM", message), Some(POLL)),
     }
-}
-
-/// Reports a running VM in the same port group that already uses the machine's address.
-fn address_in_use(facts: &Facts<'_>) -> Option<Decision> {
-    let ip = facts.record.ip()?;
-    let port_group = facts.record.placement.as_ref()?.port_groups.first().filter(|urn| !urn.is_empty())?;
-    let others = match require(&facts.vms_with_address, Fact::VmsWithAddress, "checking that the IP address is free") {
-        Ok(others) => others,
-        Err(decision) => return Some(decision),
-    };
-    let has_address = |nic: &v1::Nic| nic.port_group_urn == *port_group && nic.addresses.iter().any(|own| own == ip);
-    let other = others.iter().find(|vm| vm.state() == PowerState::Running && vm.nics.iter().any(has_address))?;
-    let pool = &facts.machine.spec.ip_host_pool_ref;
-    let message = format!(
-        "VM {} ({}) already uses IP address {ip}; stop that VM, or remove the address from {pool}",
-        other.name, other.urn
-    );
-    Some(wait(false_condition(types::PROVISIONED, "IPConflict", message), Some(MISSING * 3)))
 }
 
 /// Decides how a cloned VM is completed and started.
@@ -358,9 +296,9 @@ fn end_attempt(facts: &Facts<'_>, attempt: &Attempt, failure: String) -> Decisio
     if let Some(vm) = left {
         let is_own = vm.attempt == attempt.id || vm.uuid == attempt.id;
         return match vm.state() {
-            PowerState::Stopped if is_own => disks::check_before_deletion(facts, vm).unwrap_or_else(|| {
-                plan_with_condition(Step::DeleteVm, false_condition(types::PROVISIONED, "CreateFailed", failure), SOON)
-            }),
+            PowerState::Stopped if is_own => {
+                disks::delete_vm(facts, vm, false_condition(types::PROVISIONED, "CreateFailed", failure))
+            }
             _ => {
                 let message =
                     format!("{failure}; the remaining VM is {} and will not be deleted automatically", vm.state_text);

@@ -10,7 +10,7 @@ use super::{
     Decision, Fact, Facts, Plan, Step, address_claim,
     conditions::{false_condition, refused_login, types},
     disks,
-    plan::{MISSING, POLL, SOON, plan, plan_with_condition, require, time_until, wait},
+    plan::{MISSING, POLL, plan, require, time_until, wait},
     restoration,
     stopping::{is_paused, previous_failure, stop_hangs, stop_vm, wake_vm},
     task::{Progress, progress},
@@ -52,6 +52,9 @@ pub(super) fn delete(facts: &Facts<'_>) -> Decision {
         }
         return if lacks_claim(facts) { plan(Step::RetainEntry) } else { end_claim(facts, Step::RetainEntry) };
     }
+    if let Some(condition) = wait_for_machine(facts) {
+        return wait(condition, None);
+    }
     let Some(attempt) = &facts.record.attempt else { return restoration::check_before_release(facts) };
     if let Some(infra) = facts.infra
         && let Some(condition) = refused_login(infra)
@@ -74,6 +77,25 @@ pub(super) fn delete(facts: &Facts<'_>) -> Decision {
         };
     }
     stop_and_delete(facts)
+}
+
+/// Returns a condition until the Machine's node is drained and its hooks have ended, among them the removal of its etcd
+/// member. The `DCSMachine` is deleted earlier by a foreground deletion, with its namespace, or by mistake.
+fn wait_for_machine(facts: &Facts<'_>) -> Option<ConditionUpdate> {
+    let may_have_vm = facts.record.attempt.is_some() || facts.machine.spec.vm_urn.is_some();
+    let owner = facts.owner.filter(|owner| may_have_vm && !owner.is_ready_for_termination())?;
+    let name = owner.metadata.name.as_deref().unwrap_or_default();
+    let (reason, message) = match (owner.is_deleting(), facts.cluster) {
+        // Core Cluster API does not continue the deletion of such a Machine.
+        (true, None) => return None,
+        (true, Some(_)) => {
+            ("WaitingForDrain", format!("the VM runs until the drain and the hooks of Machine {name} end"))
+        }
+        (false, _) => {
+            ("InUse", format!("the VM is kept, because Machine {name} is not being deleted; delete the Machine"))
+        }
+    };
+    Some(false_condition(types::STOP_PENDING, reason, message))
 }
 
 /// Returns a condition with the finalizers that other components must remove. The component may have been uninstalled.
@@ -110,11 +132,14 @@ fn stop_and_delete(facts: &Facts<'_>) -> Decision {
         PowerState::Transition if vm.state_text == "recycling" => {
             wait(false_condition(types::STOP_PENDING, "VMMidTransition", RECYCLED), Some(POLL))
         }
-        PowerState::Stopped => disks::check_before_deletion(facts, vm).unwrap_or_else(|| {
+        PowerState::Stopped => {
             let previous_failure = failure.as_deref().map(previous_failure).unwrap_or_default();
-            let stopped = ConditionUpdate::new(types::STOP_PENDING, Status::True, "Stopped", previous_failure);
-            plan_with_condition(Step::DeleteVm, stopped, SOON)
-        }),
+            disks::delete_vm(
+                facts,
+                vm,
+                ConditionUpdate::new(types::STOP_PENDING, Status::True, "Stopped", previous_failure),
+            )
+        }
         PowerState::Creating | PowerState::Transition | PowerState::Unspecified => {
             let message = format!("VM stuck in {}; awaiting transition to stopped", vm.state_text);
             wait(false_condition(types::STOP_PENDING, "VMMidTransition", message), Some(POLL))
@@ -186,7 +211,7 @@ fn lacks_claim(facts: &Facts<'_>) -> bool {
 
 /// Takes a step that ends the machine's claim to its pool entry, then removes the finalizer.
 fn end_claim(facts: &Facts<'_>, step: Step) -> Decision {
-    let name = facts.machine.metadata.name.as_deref().unwrap_or_default();
+    let name = facts.name();
     let has_claim =
         facts.pool.is_some_and(|pool| ip_claims::from_pool(pool).values().any(|claim| claim.is_held_by(name)));
     plan(if has_claim { step } else { Step::RemoveFinalizer })

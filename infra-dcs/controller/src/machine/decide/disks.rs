@@ -1,14 +1,21 @@
 //! Steps that wait for the persistent disks of a machine's pool entry. The pool controller attaches and detaches disks;
 //! a machine only requests it.
 
+use cluster_api::conditions::ConditionUpdate;
 use dcs_proto::v1;
 
 use super::{
     Decision, Facts, Step,
     conditions::{false_condition, types},
-    plan::{POLL, plan, wait},
+    plan::{POLL, SOON, plan, plan_with_condition, wait},
 };
-use crate::{disks::readiness, machine::record::DiskRequest};
+use crate::{
+    disks::readiness,
+    machine::{
+        record::{DiskRequest, Work},
+        volumes,
+    },
+};
 
 /// Waits until the disks of the entry exist and are detached from the previous VM.
 pub(super) fn check_before_creation(facts: &Facts<'_>) -> Option<Decision> {
@@ -20,7 +27,9 @@ pub(super) fn check_before_creation(facts: &Facts<'_>) -> Option<Decision> {
 pub(super) fn check_before_start(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Decision> {
     let (pool, ip) = (facts.pool?, facts.record.ip()?);
     if !readiness::has_disks(pool, ip) {
-        return None;
+        let message =
+            format!("entry {ip} and its disks were removed from the pool; add it again, or delete the Machine");
+        return readiness::had_disks(pool, ip).then(|| wait_for_disks(("EntryRemoved", message)));
     }
     if facts.record.disks != Some(DiskRequest::Attach) {
         return Some(plan(Step::RequestDisks(DiskRequest::Attach)));
@@ -28,9 +37,25 @@ pub(super) fn check_before_start(facts: &Facts<'_>, vm: &v1::Machine) -> Option<
     Some(wait_for_disks(readiness::check_before_start(pool, ip, vm)?))
 }
 
-/// Waits until the disks are detached before the VM is deleted. The site deletes disks that are attached to a deleted
-/// VM.
-pub(super) fn check_before_deletion(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Decision> {
+/// Deletes a stopped VM once it has only its own disks. The site deletes all disks that are attached to a deleted VM.
+pub(super) fn delete_vm(facts: &Facts<'_>, vm: &v1::Machine, condition: ConditionUpdate) -> Decision {
+    if let Some(waiting) = check_before_deletion(facts, vm) {
+        return waiting;
+    }
+    let own = volumes::own(&facts.machine.spec, &facts.record.volumes, vm);
+    let last_detach = facts.record.task.as_ref().filter(|task| task.work == Work::DetachVolume);
+    match vm.disks.iter().find(|disk| !own.contains(&disk.volume_urn)) {
+        None => plan_with_condition(Step::DeleteVm(own), condition, SOON),
+        // A task that ended without detaching the volume is repeated only after an interval.
+        Some(_) if last_detach.is_some_and(|task| facts.now.duration_since(task.since).unsigned_abs() < POLL) => {
+            wait(condition, Some(SOON))
+        }
+        Some(disk) => plan_with_condition(Step::DetachVolume(Box::new(disk.clone())), condition, SOON),
+    }
+}
+
+/// Waits until the pool has detached its disks.
+fn check_before_deletion(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Decision> {
     let waiting = readiness::check_before_deletion(facts.pool?, facts.record.ip(), vm)?;
     if facts.record.disks != Some(DiskRequest::Detach) {
         return Some(plan(Step::RequestDisks(DiskRequest::Detach)));

@@ -8,6 +8,7 @@ pub mod conditions;
 mod creation;
 mod deletion;
 mod disks;
+mod network;
 mod plan;
 mod restart;
 mod restoration;
@@ -25,17 +26,18 @@ use cluster_api::{
 use dcs_proto::{MachineError, v1};
 use jiff::Timestamp;
 
-pub use address_claim::has_finalizer as protects_address;
+pub use address_claim::{has_finalizer as protects_address, metadata as claim_metadata};
 pub use conditions::{Blocked, blocked, blocked_by_error, duplicate_ip, types};
 use conditions::{false_condition, refused_login};
 pub use plan::{Growth, Plan, Step};
 use plan::{MISSING, plan, wait};
 
-use super::record::MachineRecord;
+use super::{addresses::Conflict, record::MachineRecord};
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine, MACHINE_FINALIZER},
     decision,
     ip_claims::RecordedAddresses,
+    remediation::RestartRequest,
 };
 
 /// Maximum number of VMs that are created at a site at the same time.
@@ -81,14 +83,18 @@ pub struct Facts<'a> {
     pub has_ipam: bool,
     /// Addresses that the other machines of the pool use. Empty once this machine has an entry.
     pub recorded: RecordedAddresses,
+    /// An address of the machine that another object holds. It is only searched before the VM is created.
+    pub conflict: Option<Conflict>,
+    /// UID of the management cluster.
+    pub management_cluster: &'a str,
     /// Whether the site has capacity to create the VM now.
     pub has_permit: bool,
     /// Current time.
     pub now: Timestamp,
     /// Time that a guest has to shut down before its VM is powered off.
     pub stop_timeout: Duration,
-    /// Time at which a restart of the VM was requested, which identifies the request.
-    pub restart_request: Option<Timestamp>,
+    /// The last request to restart the VM.
+    pub restart_request: Option<RestartRequest>,
     /// The VM; `None` if the site has no VM with the recorded URN.
     pub vm: Reading<Option<v1::Machine>>,
     /// VMs that were created by the recorded attempt.
@@ -102,7 +108,7 @@ pub struct Facts<'a> {
     /// Digest of the current boot data.
     pub boot_digest: Reading<Option<String>>,
     /// Address that the `IPAddressClaim` refers to.
-    pub address: Reading<Option<IPAddressSpec>>,
+    pub address: Option<&'a IPAddressSpec>,
 }
 
 /// A fact that must be read before a decision is possible.
@@ -120,8 +126,16 @@ pub enum Fact {
     Console,
     /// Current boot data.
     BootData,
-    /// Address that the `IPAddressClaim` refers to.
-    Address,
+}
+
+impl Facts<'_> {
+    fn name(&self) -> &str {
+        self.machine.metadata.name.as_deref().unwrap_or_default()
+    }
+
+    fn infra_name(&self) -> &str {
+        self.infra.and_then(|infra| infra.metadata.name.as_deref()).unwrap_or_default()
+    }
 }
 
 /// Decides on the next step of a machine.
@@ -141,7 +155,7 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
         let waiting = if exists { None } else { check_prerequisites(facts, owner) };
         return waiting.unwrap_or_else(|| plan(Step::AddFinalizer));
     }
-    if let Some(decision) = restoration::restore_record(facts) {
+    if let Some(decision) = address_claim::repair(facts).or_else(|| restoration::restore_record(facts)) {
         return decision;
     }
     if facts.machine.spec.provider_id.is_some() {

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     api::{machine::NetworkConfig, pool::PoolEntry},
     machine::record::{Attempt, DiskRequest, MachineRecord},
+    remediation::RestartRequest,
 };
 
 /// Poll interval for tasks that take seconds.
@@ -35,15 +36,17 @@ pub enum Step {
     RecordEntry(Box<NetworkConfig>),
     /// Create the `IPAddressClaim`.
     CreateAddressClaim,
-    /// Delete the `IPAddressClaim`. Its finalizer remains.
+    /// Restore the owners, labels and finalizer of the `IPAddressClaim`.
+    RepairAddressClaim,
+    /// Delete the `IPAddressClaim`.
     DeleteAddressClaim,
-    /// Remove the finalizer from the `IPAddressClaim`, which is being deleted.
+    /// Remove the finalizer from the `IPAddressClaim`, so that it can be deleted.
     ReleaseAddressClaim,
     /// Keep the `IPAddressClaim` for a VM that keeps running.
     RetainAddressClaim,
     /// Restore the record of a machine whose VM exists without one.
     RestoreRecord(Box<MachineRecord>),
-    /// Remove an entry of another machine from the record. The entry has not been used yet.
+    /// Remove an entry from the record that belongs to another machine or does not exist. It has not been used yet.
     ForgetEntry,
     /// Resolve the names in the spec and record the URNs.
     ResolvePlacement,
@@ -73,6 +76,8 @@ pub enum Step {
     SetProviderId,
     /// Restart the VM, whose guest has missed its boot medium.
     Reset,
+    /// Write the owner mark of the VM again.
+    Mark,
     /// Record whether the VM is missing at the site.
     RecordMissing(bool),
     /// Detach the boot medium.
@@ -85,14 +90,16 @@ pub enum Step {
     PowerOff,
     /// Power the VM off.
     ForcePowerOff,
-    /// Record the start of a restart that was requested at this time, before the VM is stopped.
-    BeginRestart(Timestamp),
+    /// Record the start of a restart on request, before the VM is stopped.
+    BeginRestart(RestartRequest),
     /// Record that the VM has stopped and can be started.
     EndShutdown,
     /// Record that the VM runs again.
     EndRestart,
-    /// Delete the VM.
-    DeleteVm,
+    /// Detach a volume that was not created for the VM.
+    DetachVolume(Box<v1::Disk>),
+    /// Delete the VM and the volumes with these URNs.
+    DeleteVm(Vec<String>),
     /// Record the next attempt after the VM of the last one was deleted.
     NextAttempt(Attempt),
     /// Release the pool entry.

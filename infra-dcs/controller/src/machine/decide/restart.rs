@@ -12,7 +12,7 @@ use super::{
     conditions::{false_condition, types},
     plan::{POLL, SOON, plan, time_until},
     restoration::check_identity,
-    stopping::{previous_failure, stop_hangs, stop_vm},
+    stopping::{is_paused, previous_failure, stop_hangs, stop_vm, wake_vm},
 };
 use crate::machine::record::Work;
 
@@ -36,7 +36,7 @@ pub(super) fn condition(facts: &Facts<'_>, failure: Option<&str>) -> Option<Cond
 pub(super) fn restart(facts: &Facts<'_>, vm: &v1::Machine, failure: Option<&str>) -> Option<Decision> {
     if !is_active(facts) {
         let last = facts.record.restart.map(|restart| restart.requested_at);
-        return facts.restart_request.filter(|request| last != Some(*request)).map(|at| plan(Step::BeginRestart(at)));
+        return facts.restart_request.filter(|request| last != Some(request.at)).map(Step::BeginRestart).map(plan);
     }
     if let Some(waiting) = check_identity(facts, vm) {
         return Some(waiting);
@@ -47,7 +47,8 @@ pub(super) fn restart(facts: &Facts<'_>, vm: &v1::Machine, failure: Option<&str>
         PowerState::Running => plan(Step::EndRestart),
         PowerState::Stopped if is_stopping => plan(Step::EndShutdown),
         PowerState::Stopped => start(facts),
-        PowerState::Transition if stop_hangs(facts) => stop_vm(facts, vm, failure),
+        PowerState::Transition if stop_hangs(facts) || is_paused(vm) => stop_vm(facts, vm, failure),
+        PowerState::Transition if vm.state_text == "hibernated" => wake_vm(facts, failure),
         PowerState::Creating | PowerState::Transition | PowerState::Unspecified => {
             Decision::Plan(Plan { step: Step::Wait, conditions: Vec::new(), requeue_after: Some(POLL) })
         }

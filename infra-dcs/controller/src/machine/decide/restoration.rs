@@ -91,8 +91,11 @@ pub(super) fn check_identity(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Deci
 /// Blocks new claims while the IP address of another machine's VM is unknown: it could be assigned twice.
 pub(super) fn check_before_claim(facts: &Facts<'_>) -> Option<Decision> {
     let other = facts.recorded.unknown.as_ref().filter(|_| facts.record.network.is_none())?;
-    let name = facts.machine.metadata.name.as_deref().unwrap_or_default();
-    if !matches!(ip_claims::choose_entry(facts.pool?, name, &facts.recorded), ip_claims::EntryChoice::Free(_)) {
+    let name = facts.name();
+    if !matches!(
+        ip_claims::choose_entry(facts.pool?, name, facts.infra_name(), &facts.recorded),
+        ip_claims::EntryChoice::Free(_)
+    ) {
         return None;
     }
     let message =
@@ -126,7 +129,7 @@ fn known_network(facts: &Facts<'_>, vm: &v1::Machine) -> Option<NetworkConfig> {
 fn network_at_site(facts: &Facts<'_>, vm: &v1::Machine) -> Option<NetworkConfig> {
     let pool: &DCSIpHostnamePool = facts.pool?;
     let held = ip_claims::from_pool(pool);
-    let name = facts.machine.metadata.name.as_deref().unwrap_or_default();
+    let name = facts.name();
     let reported = |entry: &PoolEntry| vm.nics.iter().any(|nic| nic.addresses.iter().any(|ip| ip == entry.ip()));
     let claimed = |entry: &PoolEntry| {
         held.get(entry.ip()).is_some_and(|claim| claim.machine == name && (!claim.retained || claim.vm == vm.urn))

@@ -5,10 +5,12 @@ use std::time::Duration;
 use cluster_api::{conditions::ConditionUpdate, v1beta2::Machine};
 use dcs_proto::v1::{self, PowerState};
 use jiff::{SignedDuration, Timestamp};
+use manager::ObjectKey;
 
 use super::{
     Decision, Fact, Facts, Plan, ReadError, Reading, Step, address_claim,
     conditions::{duplicate_ip, false_condition, refused_login, types},
+    network,
     plan::{MISSING, POLL, time_until},
     restart,
     stopping::stop_hangs,
@@ -96,6 +98,9 @@ pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision
     if vm.state_text == MIGRATING {
         return provisioned.wait(Some(MISSING));
     }
+    if has_outdated_mark(facts, vm) {
+        return provisioned.then(Step::Mark, Some(MISSING));
+    }
     if let Some(decision) = restart::restart(facts, vm, failure.as_deref()) {
         return provisioned.around(decision);
     }
@@ -124,7 +129,15 @@ pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision
         return not_joined(facts, vm, provisioned);
     }
     provisioned = provisioned.with(ConditionUpdate::new_true(types::BOOTED, "Joined"));
+    provisioned.conditions.extend(network::find_difference(facts, vm));
     let recorded = facts.record.media.as_ref();
+    if let Some(remaining) = recorded.filter(|media| media.remains) {
+        provisioned = provisioned.with(false_condition(
+            types::MEDIA_DELETED,
+            "BootMediumRemains",
+            media::describe_remaining(remaining),
+        ));
+    }
     let rest = recorded.map_or(MediaDeletion::Done, |recorded| media::next_deletion(recorded, facts.now));
     if recorded.is_none_or(|recorded| recorded.deleted) {
         let provisioned = provisioned.with(ConditionUpdate::new_true(types::DETACHED, "Detached"));
@@ -146,6 +159,14 @@ pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision
         Some(retry_at) => provisioned.wait(Some(time_until(facts.now, retry_at))),
         None => provisioned.then(Step::DetachMedia, Some(Duration::ZERO)),
     }
+}
+
+/// Returns whether the VM has the mark of the management cluster from which the machine was moved or restored.
+fn has_outdated_mark(facts: &Facts<'_>, vm: &v1::Machine) -> bool {
+    let resource = ObjectKey::of(facts.machine).to_string();
+    let is_outdated =
+        |owner: &v1::Owner| owner.resource == resource && owner.management_cluster != facts.management_cluster;
+    vm.owner.as_ref().is_some_and(is_outdated) && facts.record.marked_for.as_deref() != Some(facts.management_cluster)
 }
 
 /// Reports a VM that is missing at the site. It is not created again for the same Machine, because its node has an

@@ -67,6 +67,7 @@ fn busy(facts: &Facts<'_>, task: &Task, progress: u32) -> Decision {
         Work::Reset => ("Starting", "the VM is being restarted with its boot medium"),
         Work::DetachMedia => ("DetachingMedia", "the boot medium is being detached"),
         Work::PowerOff => ("WaitingForStop", stopping.as_str()),
+        Work::DetachVolume => ("Deleting", "a volume that does not belong to the VM is being detached"),
         Work::Delete => ("Deleting", "the VM is being deleted"),
     };
     let type_ = match work {

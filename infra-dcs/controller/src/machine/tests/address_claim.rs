@@ -15,6 +15,9 @@ fn machine(fixture: Fixture, claim: Option<(&[&str], Value)>) -> Fixture {
         fixture.address_claim = claim.map(|(finalizers, status)| {
             from(json!({"metadata": {"name": "m", "finalizers": finalizers}, "spec": {}, "status": status}))
         });
+        if let Some(claim) = &mut fixture.address_claim {
+            claim.metadata = decide::claim_metadata(&fixture.machine, &fixture::cluster(), &claim.metadata);
+        }
     })
 }
 
@@ -30,7 +33,10 @@ fn deleting_claim(fixture: Fixture) -> Fixture {
 }
 
 fn without_finalizer(fixture: Fixture) -> Fixture {
-    fixture.but(|fixture| fixture.address_claim.as_mut().unwrap().metadata.finalizers = None)
+    fixture.but(|fixture| {
+        let metadata = &mut fixture.address_claim.as_mut().unwrap().metadata;
+        (metadata.finalizers, metadata.owner_references) = (None, None);
+    })
 }
 
 fn owned(fixture: Fixture) -> Fixture {
@@ -42,7 +48,7 @@ fn owned(fixture: Fixture) -> Fixture {
 
 fn with_address(address: &str, prefix: u8, gateway: &str) -> Fixture {
     let address = IPAddressSpec { address: address.into(), prefix, gateway: gateway.into() };
-    claimed(Fixture::protected()).but(|fixture| fixture.address = Reading::Known(Some(address)))
+    claimed(Fixture::protected()).but(|fixture| fixture.address = Some(address))
 }
 
 #[rstest]
@@ -56,7 +62,8 @@ fn with_address(address: &str, prefix: u8, gateway: &str) -> Fixture {
 #[case::recorded_and_deleted(deleting_claim(claimed(Fixture::placed())), Step::ForgetEntry)]
 #[case::created(claimed(Fixture::created()).vm(Stopped, ""), Step::AttachMedia)]
 #[case::deleting_vm(claimed(Fixture::running()).deleting(), Step::BeginShutdown)]
-#[case::deleted_vm(claimed(Fixture::holding()).deleting(), Step::DeleteAddressClaim)]
+#[case::restored(claimed(Fixture::running()).but(|fixture| fixture.address_claim.as_mut().unwrap().metadata.owner_references = None), Step::RepairAddressClaim)]
+#[case::deleted_vm(claimed(Fixture::holding()).deleting(), Step::ReleaseAddressClaim)]
 #[case::unprotected_claim(owned(without_finalizer(claimed(Fixture::holding()))).deleting(), Step::DeleteAddressClaim)]
 #[case::deleted_claim(deleting_claim(claimed(Fixture::holding())).deleting(), Step::ReleaseAddressClaim)]
 #[case::released(without_finalizer(deleting_claim(claimed(Fixture::holding()))).deleting(), Step::Wait)]
@@ -64,11 +71,6 @@ fn with_address(address: &str, prefix: u8, gateway: &str) -> Fixture {
 #[case::of_another_component(without_finalizer(claimed(Fixture::holding())).deleting(), Step::RemoveFinalizer)]
 fn decides_next_step_with_ipam_provider(#[case] fixture: Fixture, #[case] expected: Step) {
     assert_eq!(fixture.plan().step, expected);
-}
-
-#[test]
-fn reads_address_when_it_is_assigned() {
-    assert!(matches!(claimed(Fixture::protected()).decide(), Decision::Need(Fact::Address)));
 }
 
 #[rstest]
@@ -80,6 +82,7 @@ fn reads_address_when_it_is_assigned() {
 #[case::foreign(without_finalizer(claimed(Fixture::protected())), "IPAddressClaimConflict", "IPAddressClaim m")]
 #[case::ipv6(with_address("fd00::7", 64, ""), "IPAddressNotSupported", "fd00::7/64")]
 #[case::gateway(with_address("10.0.0.7", 24, "fd00::1"), "IPAddressNotSupported", "fd00::1")]
+#[case::changed(claimed(Fixture::created()).but(|fixture| fixture.address = with_address("10.0.0.9", 24, "").address), "IPAddressChanged", "10.0.0.9")]
 #[case::lost(machine(Fixture::created(), None), "IPAddressClaimDeleted", "10.0.0.7")]
 fn explains_missing_address(#[case] fixture: Fixture, #[case] reason: &str, #[case] text: &str) {
     let plan = fixture.plan();

@@ -84,7 +84,7 @@ fn boot(digest: Option<&str>) -> Reading<Option<String>> {
 
 #[rstest]
 #[case::same(created_from("a", boot(Some("a"))), Step::PowerOn)]
-#[case::changed(created_from("a", boot(Some("b"))), Step::DeleteVm)]
+#[case::changed(created_from("a", boot(Some("b"))), Step::DeleteVm(vec![]))]
 #[case::secret_deleted(created_from("a", boot(None)), Step::PowerOn)]
 #[case::without_digest(created_from("", Reading::Unread), Step::PowerOn)]
 #[case::started(created_from("a", boot(Some("b"))).vm(Running, "m.iso"), Step::SetProviderId)]

@@ -39,7 +39,7 @@ fn deletes_all_vms_with_owner_mark() {
 
 #[rstest]
 #[case::same_network(Running, "urn:group", Step::Wait)]
-#[case::stopped(Stopped, "urn:group", Step::CreateVm)]
+#[case::stopped(Stopped, "urn:group", Step::Wait)]
 #[case::another_network(Running, "urn:other", Step::CreateVm)]
 fn creates_no_vm_while_address_is_in_use(#[case] state: PowerState, #[case] port_group: &str, #[case] expected: Step) {
     let fixture = found(&[]).but(|fixture| {

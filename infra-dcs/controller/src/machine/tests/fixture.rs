@@ -22,7 +22,7 @@ pub(super) struct Fixture {
     pub(super) infra: Option<DCSCluster>,
     pub(super) pool: Option<DCSIpHostnamePool>,
     pub(super) has_permit: bool,
-    pub(super) restart_request: Option<Timestamp>,
+    pub(super) restart_request: Option<crate::remediation::RestartRequest>,
     pub(super) left: Option<String>,
     pub(super) recorded: ip_claims::RecordedAddresses,
     pub(super) vm: Reading<Option<v1::Machine>>,
@@ -33,11 +33,19 @@ pub(super) struct Fixture {
     pub(super) boot_digest: Reading<Option<String>>,
     pub(super) address_claim: Option<IPAddressClaim>,
     pub(super) has_ipam: bool,
-    pub(super) address: Reading<Option<IPAddressSpec>>,
+    pub(super) address: Option<IPAddressSpec>,
+    pub(super) conflict: Option<addresses::Conflict>,
 }
 
 pub(super) fn from<K: serde::de::DeserializeOwned>(value: Value) -> K {
     serde_json::from_value(value).unwrap()
+}
+
+pub(super) fn cluster() -> Cluster {
+    from(
+        json!({"apiVersion": "cluster.x-k8s.io/v1beta2", "kind": "Cluster", "metadata": {"name": "c", "namespace": "ns"},
+        "spec": {"infrastructureRef": {"apiGroup": "infrastructure.cluster.x-k8s.io", "kind": "DCSCluster", "name": "c"}}}),
+    )
 }
 
 impl Fixture {
@@ -73,7 +81,8 @@ impl Fixture {
             boot_digest: Reading::Unread,
             address_claim: None,
             has_ipam: true,
-            address: Reading::Unread,
+            address: None,
+            conflict: None,
         }
     }
 
@@ -174,6 +183,7 @@ impl Fixture {
             volume: urn.map(str::to_owned),
             vm: vm.map(str::to_owned),
             left: self.left.clone(),
+            size: 40,
             ..Default::default()
         };
         let records = disks::record::DiskRecords::from([(disks::record::DiskKey::new("10.0.0.7", 0), record)]);
@@ -191,8 +201,12 @@ impl Fixture {
     /// Attaches the disk to the VM.
     pub(super) fn with_disk(mut self) -> Self {
         if let Reading::Known(Some(vm)) = &mut self.vm {
-            vm.disks =
-                vec![v1::Disk { volume_urn: "urn:volume".into(), name: "p-48fbf301".into(), ..Default::default() }];
+            vm.disks = vec![v1::Disk {
+                volume_urn: "urn:volume".into(),
+                name: "p-48fbf301".into(),
+                size_gib: 40,
+                ..Default::default()
+            }];
         }
         self
     }
@@ -213,7 +227,13 @@ impl Fixture {
         self
     }
 
+    /// Deletes the `DCSMachine` as core Cluster API does: after the drain and the hooks of its Machine.
     pub(super) fn deleting(mut self) -> Self {
+        if let Some(owner) = &mut self.owner {
+            owner.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(ago(50)));
+            owner.status.get_or_insert_default().conditions.push(from(json!({"type": "Deleting", "status": "True",
+                "reason": "WaitingForInfrastructureDeletion", "message": "", "lastTransitionTime": ago(45)})));
+        }
         self.machine.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(ago(45)));
         self
     }
@@ -224,14 +244,11 @@ impl Fixture {
     }
 
     pub(super) fn decide(&self) -> Decision {
-        let cluster: Cluster = from(json!({"apiVersion": "cluster.x-k8s.io/v1beta2", "kind": "Cluster",
-            "metadata": {"name": "c", "namespace": "ns"},
-            "spec": {"infrastructureRef": {"apiGroup": "infrastructure.cluster.x-k8s.io", "kind": "DCSCluster", "name": "c"}}}));
         decide(&Facts {
             machine: &self.machine,
             record: &self.record,
             owner: self.owner.as_ref(),
-            cluster: Some(&cluster),
+            cluster: Some(&cluster()),
             infra: self.infra.as_ref(),
             pool: self.pool.as_ref(),
             recorded: self.recorded.clone(),
@@ -247,7 +264,9 @@ impl Fixture {
             boot_digest: self.boot_digest.clone(),
             address_claim: self.address_claim.as_ref(),
             has_ipam: self.has_ipam,
-            address: self.address.clone(),
+            address: self.address.as_ref(),
+            conflict: self.conflict.clone(),
+            management_cluster: "mc",
         })
     }
 

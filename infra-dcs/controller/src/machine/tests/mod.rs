@@ -4,6 +4,7 @@ mod address_claim;
 mod boot_media;
 mod duplicates;
 mod fixture;
+mod mistakes;
 mod placement;
 mod requests;
 mod restart;
@@ -231,7 +232,7 @@ fn refuse_login(fixture: &mut Fixture) {
 #[test]
 fn deletes_leftovers_of_failed_clone_before_next_attempt() {
     let failed = Fixture::created().task(Work::Create, Failed);
-    assert_eq!(failed.but(|_| ()).vm(Stopped, "").plan().step, Step::DeleteVm);
+    assert_eq!(failed.but(|_| ()).vm(Stopped, "").plan().step, Step::DeleteVm(vec![]));
     // VMs that are not managed by this machine are not deleted.
     let foreign = Fixture::created().task(Work::Create, Failed).vm(Stopped, "").but(|fixture| {
         if let Reading::Known(Some(vm)) = &mut fixture.vm {
@@ -243,10 +244,10 @@ fn deletes_leftovers_of_failed_clone_before_next_attempt() {
     let incomplete = Fixture::created().vm(Stopped, "").system_disk(80, None);
     assert_eq!(
         incomplete.but(|fixture| fixture.record.attempt.as_mut().unwrap().at = ago(70)).plan().step,
-        Step::DeleteVm
+        Step::DeleteVm(vec![])
     );
     // A VM that is being deleted is not started.
-    assert_eq!(Fixture::created().task(Work::Delete, Done).vm(Stopped, "").plan().step, Step::DeleteVm);
+    assert_eq!(Fixture::created().task(Work::Delete, Done).vm(Stopped, "").plan().step, Step::DeleteVm(vec![]));
     assert_eq!(Fixture::created().task(Work::Delete, Done).no_vm().plan().step, Step::DeleteMedia);
     let clean = Fixture::created().task(Work::Create, Failed).no_vm();
     let clean = clean.but(|fixture| fixture.record.media.as_mut().unwrap().deleted = true);
@@ -297,11 +298,11 @@ fn waits_for_late_calls_during_deletion() {
 #[case::stopping(Fixture::running().task(Work::PowerOff, TaskState::Running), Step::Wait)]
 #[case::mid_transition(Fixture::running().vm(Transition, ""), Step::Wait)]
 #[case::creating(Fixture::created().task(Work::Create, Unknown).vm(Creating, ""), Step::Wait)]
-#[case::stopped(Fixture::running().vm(Stopped, "m.iso"), Step::DeleteVm)]
+#[case::stopped(Fixture::running().vm(Stopped, "m.iso"), Step::DeleteVm(vec![]))]
 #[case::deleted_task_running(Fixture::running().task(Work::Delete, TaskState::Running), Step::Wait)]
 #[case::vm_deleted(Fixture::running().no_vm().but(|fixture| fixture.vms_of_attempt = Reading::Known(vec![])), Step::DeleteMedia)]
 #[case::media_deleted(Fixture::running().no_vm().but(|fixture| fixture.record.media.as_mut().unwrap().deleted = true), Step::ReleaseEntry)]
-#[case::never_provisioned(Fixture::created().vm(Stopped, ""), Step::DeleteVm)]
+#[case::never_provisioned(Fixture::created().vm(Stopped, ""), Step::DeleteVm(vec![]))]
 #[case::wrong_password(Fixture::running().but(refuse_login), Step::Wait)]
 fn decides_next_deletion_step(#[case] fixture: Fixture, #[case] expected: Step) {
     assert_eq!(fixture.deleting().plan().step, expected);
@@ -319,11 +320,11 @@ fn decides_next_deletion_step(#[case] fixture: Fixture, #[case] expected: Step) 
 #[case::stopped(Fixture::running().vm(Stopped, "").disk(Some(DiskPhase::Attached), Some("urn:vm")).with_disk().deleting(), Step::RequestDisks(DiskRequest::Detach))]
 #[case::detaching(Fixture::running().vm(Stopped, "").disk(Some(DiskPhase::Detaching), Some("urn:vm")).with_disk().deleting().requesting(DiskRequest::Detach), Step::Wait)]
 #[case::detached_and_not_recorded(Fixture::running().vm(Stopped, "").detach_recorded().disk(Some(DiskPhase::Detaching), Some("urn:vm")).deleting().requesting(DiskRequest::Detach), Step::Wait)]
-#[case::detached(Fixture::running().vm(Stopped, "").detach_recorded().disk(Some(DiskPhase::Available), None).deleting().requesting(DiskRequest::Detach), Step::DeleteVm)]
+#[case::detached(Fixture::running().vm(Stopped, "").detach_recorded().disk(Some(DiskPhase::Available), None).deleting().requesting(DiskRequest::Detach), Step::DeleteVm(vec![]))]
 #[case::attachment_pending(Fixture::running().vm(Stopped, "").disk(Some(DiskPhase::Available), None).deleting().requesting(DiskRequest::Detach), Step::Wait)]
 #[case::not_reconciled_by_pool(Fixture::running().vm(Stopped, "").disk(None, None).deleting().requesting(DiskRequest::Detach), Step::Wait)]
 #[case::conversion_pending(Fixture::running().vm(Stopped, "").disk(Some(DiskPhase::Creating), Some("urn:vm")).deleting().requesting(DiskRequest::Detach), Step::Wait)]
-#[case::lost(Fixture::running().vm(Stopped, "").detach_recorded().disk(Some(DiskPhase::Error), None).deleting().requesting(DiskRequest::Detach), Step::DeleteVm)]
+#[case::lost(Fixture::running().vm(Stopped, "").detach_recorded().disk(Some(DiskPhase::Error), None).deleting().requesting(DiskRequest::Detach), Step::DeleteVm(vec![]))]
 #[case::leftover(Fixture::created().task(Work::Create, Failed).vm(Stopped, "").disk(Some(DiskPhase::Attached), Some("urn:vm")).with_disk(), Step::RequestDisks(DiskRequest::Detach))]
 fn attaches_disks_before_start_and_detaches_them_before_deletion(#[case] fixture: Fixture, #[case] expected: Step) {
     assert_eq!(fixture.plan().step, expected);

@@ -1,24 +1,31 @@
 //! Tests the restart of a VM whose Machine is unhealthy.
 
 use super::*;
-use crate::machine::{
-    act::changed_record,
-    record::{Restart, Shutdown},
+use crate::{
+    machine::{
+        act::changed_record,
+        record::{Restart, Shutdown},
+    },
+    remediation::RestartRequest,
 };
+
+fn request(seconds: i64) -> RestartRequest {
+    RestartRequest { number: 1, at: ago(seconds) }
+}
 
 /// Returns a machine whose node has joined, with a request to restart its VM.
 fn requested() -> Fixture {
     Fixture::running().but(|fixture| {
         fixture.record.media.as_mut().unwrap().deleted = true;
         fixture.owner.as_mut().unwrap().status = Some(from(json!({"nodeRef": {"name": "m"}})));
-        fixture.restart_request = Some(ago(9));
+        fixture.restart_request = Some(request(9));
     })
 }
 
 /// Returns a machine whose restart has begun. Its VM is being stopped, for `seconds`, or started.
 fn restarting(stopping: Option<i64>) -> Fixture {
     requested().but(|fixture| {
-        fixture.record.restart = Some(Restart { requested_at: ago(9), completed_at: None });
+        fixture.record.restart = Some(Restart { requested_at: ago(9), number: 1, completed_at: None });
         fixture.record.stop = stopping.map(|seconds| Shutdown { since: ago(seconds), without_tools: false });
     })
 }
@@ -28,8 +35,8 @@ fn completed() -> Fixture {
 }
 
 #[rstest]
-#[case::requested(requested(), Step::BeginRestart(ago(9)))]
-#[case::requested_for_stopped_vm(requested().vm(Stopped, ""), Step::BeginRestart(ago(9)))]
+#[case::requested(requested(), Step::BeginRestart(request(9)))]
+#[case::requested_for_stopped_vm(requested().vm(Stopped, ""), Step::BeginRestart(request(9)))]
 #[case::running(restarting(Some(0)), Step::PowerOff)]
 #[case::stop_refused(restarting(Some(0)).but(|fixture| fixture.record.stop.as_mut().unwrap().without_tools = true), Step::ForcePowerOff)]
 #[case::guest_hangs(restarting(Some(300)), Step::ForcePowerOff)]
@@ -40,7 +47,7 @@ fn completed() -> Fixture {
 #[case::starting(restarting(None).vm(Stopped, "").task(Work::PowerOn, TaskState::Running), Step::Wait)]
 #[case::started(restarting(None), Step::EndRestart)]
 #[case::completed(completed(), Step::Wait)]
-#[case::requested_again(completed().but(|fixture| fixture.restart_request = Some(ago(0))), Step::BeginRestart(ago(0)))]
+#[case::requested_again(completed().but(|fixture| fixture.restart_request = Some(request(0))), Step::BeginRestart(request(0)))]
 #[case::vm_missing(requested().no_vm(), Step::RecordMissing(true))]
 #[case::machine_deleted(requested().deleting(), Step::BeginShutdown)]
 fn decides_next_step_of_restart(#[case] fixture: Fixture, #[case] step: Step) {
@@ -82,5 +89,5 @@ fn vm_runs_after_one_restart_wherever_the_controller_crashes(#[values(0, 1, 2, 3
     }
     let Reading::Known(Some(vm)) = &fixture.vm else { panic!("no VM") };
     assert_eq!((vm.state(), stops), (Running, 1));
-    assert_eq!(fixture.record.restart, Some(Restart { requested_at: ago(9), completed_at: Some(now()) }));
+    assert_eq!(fixture.record.restart, Some(Restart { requested_at: ago(9), number: 1, completed_at: Some(now()) }));
 }

@@ -3,20 +3,25 @@
 //! Control plane machines that join without this configuration cannot read the cluster's Secrets. So it is generated
 //! once, before the first control plane machine boots. Its owner reference and labels are restored if they are removed.
 
+mod source;
+
 use aws_lc_rs::rand;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use cluster_api::{labels, owner, v1beta2::Cluster};
+use cluster_api::{
+    labels::{self, MOVE},
+    owner,
+    v1beta2::{Cluster, Machine},
+};
 use k8s_openapi::{ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kube::ResourceExt;
-use manager::ReconcileError;
+use kubeadm::api::v1beta2::KubeadmConfig;
+use manager::{ReconcileError, Writer};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use crate::{
-    api::{DCSMachine, crd::MOVE},
-    guest::ENCRYPTION_PATH,
-    owners,
-};
+pub use source::{Candidates, KeysInUse, Source, choose};
+
+use crate::{guest::ENCRYPTION_PATH, owners};
 
 /// Key of the configuration in the Secret.
 pub const KEY: &str = "encryption-provider.conf";
@@ -46,13 +51,22 @@ pub fn new_secret(cluster: &Cluster) -> Result<Secret, ReconcileError> {
     })
 }
 
-/// Returns whether Secrets of the cluster may already be encrypted. If so, a missing key is lost, and a new key could
-/// not decrypt them.
-pub fn is_in_use<'a>(cluster: &Cluster, machines: impl IntoIterator<Item = &'a DCSMachine>) -> bool {
-    let has_booted = |machine: &DCSMachine| {
-        machine.labels().contains_key(labels::CONTROL_PLANE) && machine.spec.provider_id.is_some()
-    };
-    cluster.is_control_plane_initialized() || machines.into_iter().any(has_booted)
+/// Returns whether this provider has generated a Secret. Users and other implementations of this API supply the others.
+pub fn is_generated(secret: &Secret) -> bool {
+    secret.type_.as_deref() == Some(labels::SECRET_TYPE) && secret.name_any().ends_with("-encryption-provider")
+}
+
+/// Returns the KubeadmConfig of a Machine; `None` if it has none.
+pub async fn config_of(writer: &Writer, machine: &Machine) -> Result<Option<KubeadmConfig>, ReconcileError> {
+    let reference = machine.spec.bootstrap.config_ref.as_ref().filter(|reference| reference.kind == "KubeadmConfig");
+    let Some(reference) = reference else { return Ok(None) };
+    Ok(writer.api::<KubeadmConfig>(&machine.namespace().unwrap_or_default()).get_opt(&reference.name).await?)
+}
+
+/// Returns whether the API server of a control plane machine may encrypt. It does not if no argument, patch or command
+/// of its KubeadmConfig names the flag.
+pub fn may_encrypt(config: Option<&KubeadmConfig>) -> bool {
+    config.is_none_or(|config| json!(config.spec).to_string().contains("encryption-provider-config"))
 }
 
 /// Describes how to replace the lost Secret of a cluster whose key is in use.
@@ -94,8 +108,6 @@ fn configuration() -> Result<Zeroizing<String>, ReconcileError> {
 
 #[cfg(test)]
 mod tests {
-    use rstest::rstest;
-
     use super::*;
 
     fn cluster(initialized: bool) -> Cluster {
@@ -123,20 +135,5 @@ mod tests {
         assert_eq!(correction(&secret, &cluster), Some(expected));
         secret.metadata.owner_references = None;
         assert_eq!(correction(&secret, &cluster).unwrap()["metadata"]["ownerReferences"][0]["name"], "c");
-    }
-
-    #[rstest]
-    #[case::new(false, false, false)]
-    #[case::initialized(true, false, true)]
-    #[case::first_machine_booted(false, true, true)]
-    fn treats_key_as_used_after_first_control_plane_boot(
-        #[case] initialized: bool,
-        #[case] booted: bool,
-        #[case] expected: bool,
-    ) {
-        let mut machine = DCSMachine::new("m", crate::api::DCSMachineSpec::default());
-        machine.metadata.labels = Some([(labels::CONTROL_PLANE.to_owned(), String::new())].into());
-        machine.spec.provider_id = booted.then(|| "dcs://m".to_owned());
-        assert_eq!(is_in_use(&cluster(initialized), [&machine]), expected);
     }
 }

@@ -1,0 +1,58 @@
+//! Admits the deletion of an object that a running cluster needs.
+//!
+//! `kubectl` and Helm delete manifests once, in any order, so their requests are accepted, and the controller keeps the
+//! object until its Cluster is deleted too. That cannot be undone. Flux and Argo CD also delete an object to create it
+//! again when a change is invalid, and they repeat a refused request, so theirs are refused.
+
+use cluster_api::labels::DELETE_FOR_MOVE;
+
+use super::{FieldError, Request};
+
+/// Label that Flux sets on the objects of a Kustomization.
+const FLUX: &str = "kustomize.toolkit.fluxcd.io/name";
+/// Annotation that Argo CD sets on the objects of an Application.
+const ARGO_CD: &str = "argocd.argoproj.io/tracking-id";
+
+/// Returns a warning or a refusal. `cluster` is the Cluster that needs the object and is not being deleted, if any.
+pub fn admit(request: &Request, cluster: Option<&str>) -> Result<Vec<String>, Vec<FieldError>> {
+    let Some(cluster) = cluster.filter(|_| !request.has_annotation(DELETE_FOR_MOVE)) else { return Ok(Vec::new()) };
+    let metadata = &request.old["metadata"];
+    let is_from_git = metadata["labels"].get(FLUX).is_some() || request.has_annotation(ARGO_CD);
+    if is_from_git && metadata["deletionTimestamp"].is_null() {
+        return Err(refusal(format!(
+            "cannot be deleted while Cluster {cluster} uses it; if a change was refused as invalid, correct it in Git, \
+             otherwise delete the Cluster or its machines first"
+        )));
+    }
+    Ok(vec![format!("Cluster {cluster} uses this object, so it remains as long as the Cluster needs it")])
+}
+
+/// Returns the errors of a refused deletion.
+pub fn refusal(message: String) -> Vec<FieldError> {
+    vec![FieldError::new("metadata.name", message)]
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::webhook::Operation;
+
+    #[rstest]
+    #[case::by_hand(json!({}), Some("c"), Some(1))]
+    #[case::flux(json!({"labels": {FLUX: "clusters"}}), Some("c"), None)]
+    #[case::argo_cd(json!({"annotations": {ARGO_CD: "a"}}), Some("c"), None)]
+    #[case::unused(json!({"labels": {FLUX: "clusters"}}), None, Some(0))]
+    #[case::moved(json!({"labels": {FLUX: "clusters"}, "annotations": {DELETE_FOR_MOVE: ""}}), Some("c"), Some(0))]
+    fn refuses_only_tools_that_try_again(
+        #[case] metadata: Value,
+        #[case] cluster: Option<&str>,
+        #[case] warnings: Option<usize>,
+    ) {
+        let old = json!({"metadata": metadata});
+        let request = Request { operation: Operation::Delete, old, ..Request::default() };
+        assert_eq!(admit(&request, cluster).ok().map(|warnings| warnings.len()), warnings);
+    }
+}

@@ -1,0 +1,160 @@
+//! What administrators do at the site, and the invariants that protect their data.
+
+use cluster_api::labels::PRE_TERMINATE_HOOK;
+use dcs_proto::v1::{self, PowerState};
+
+use super::{Site, State};
+use crate::{
+    kinds::{CLUSTER, MACHINE},
+    store::{at, is_deleting},
+};
+
+/// UID of the management cluster from which objects were restored.
+const PREVIOUS: &str = "previous";
+
+fn name_of(owner: Option<&v1::Owner>, field: fn(&v1::Owner) -> &String) -> &str {
+    owner.and_then(|owner| field(owner).rsplit('/').next()).unwrap_or_default()
+}
+
+impl Site {
+    /// Order: a VM that has booted is only stopped after the hooks of its Machine, which is being deleted.
+    pub(super) fn check_order(&self, state: &State, urn: &str) {
+        let Some(vm) = state.vms.get(urn).filter(|_| state.networks.contains_key(urn)) else { return };
+        let Some(machine) = self.store.get(MACHINE, name_of(vm.owner.as_ref(), |owner| &owner.resource)) else {
+            return;
+        };
+        let mut annotations =
+            at(&machine, "/metadata/annotations").and_then(|all| all.as_object()).into_iter().flatten();
+        if !is_deleting(&machine) || annotations.any(|(name, _)| name.starts_with(PRE_TERMINATE_HOOK)) {
+            self.report("order", format!("VM {} is stopped before the drain and the hooks of its Machine", vm.name));
+        }
+    }
+
+    /// Data: a volume is only deleted with its Cluster, or if a user has given it up.
+    pub(super) fn check_purpose(&self, state: &State, volume: &v1::Volume) {
+        let cluster = self.store.get(CLUSTER, name_of(volume.owner.as_ref(), |owner| &owner.cluster));
+        if volume.owner.is_none()
+            || cluster.is_some_and(|it| !is_deleting(&it)) && !state.given_up.contains(&volume.urn)
+        {
+            self.report("data", format!("volume {} is deleted, although nobody has asked for that", volume.name));
+        }
+    }
+
+    /// Data: a volume is only attached to VMs of its cluster.
+    pub(super) fn check_cluster(&self, volume: &v1::Volume, vm: &v1::Machine) {
+        let [of_volume, of_vm] =
+            [&volume.owner, &vm.owner].map(|owner| name_of(owner.as_ref(), |owner| &owner.cluster));
+        if of_volume != of_vm {
+            self.report(
+                "data",
+                format!("volume {} of cluster {of_volume} is attached to a VM of {of_vm}", volume.name),
+            );
+        }
+    }
+
+    /// Attaches a volume of somebody else to a VM.
+    pub fn attach_foreign_volume(&self, vm: &str, independent: bool) {
+        let state = &mut *self.state.lock();
+        let urn = format!("urn:volumes:{}", state.new_number());
+        let Some(vm) = state.vms.values_mut().find(|found| found.name == vm) else { return };
+        let (name, bus) = ("db-data".to_owned(), "VIRTIO".to_owned());
+        vm.disks.push(v1::Disk {
+            volume_urn: urn.clone(),
+            name: name.clone(),
+            sequence: 9,
+            independent,
+            bus,
+            ..v1::Disk::default()
+        });
+        let volume = v1::Volume {
+            urn: urn.clone(),
+            name,
+            bound: true,
+            machine_urns: vec![vm.urn.clone()],
+            ..v1::Volume::default()
+        };
+        state.volumes.insert(urn, volume);
+    }
+
+    /// Lets the provider delete a volume.
+    pub fn give_up_volume(&self, urn: &str) {
+        self.state.lock().given_up.push(urn.to_owned());
+    }
+
+    pub fn has_volume(&self, urn: &str) -> bool {
+        self.state.lock().volumes.contains_key(urn)
+    }
+
+    /// Checks that all attached persistent volumes have a size.
+    pub fn check_sizes(&self, gib: u64) -> Result<(), String> {
+        let state = self.state.lock();
+        let other =
+            state.volumes.values().find(|volume| volume.bound && volume.owner.is_some() && volume.size_gib != gib);
+        other.map_or(Ok(()), |volume| Err(format!("volume {} has {} GiB", volume.name, volume.size_gib)))
+    }
+
+    /// Gives all VMs and volumes the mark of another management cluster. Returns false if that was done before.
+    pub fn mark_for_previous_cluster(&self) -> bool {
+        let state = &mut *self.state.lock();
+        if std::mem::replace(&mut state.was_restored, true) {
+            return false;
+        }
+        let owners =
+            state.vms.values_mut().map(|vm| &mut vm.owner).chain(state.volumes.values_mut().map(|it| &mut it.owner));
+        owners.flatten().for_each(|owner| PREVIOUS.clone_into(&mut owner.management_cluster));
+        true
+    }
+
+    /// Checks that no VM or volume has the mark of the previous management cluster.
+    pub fn check_marks(&self) -> Result<(), String> {
+        let state = self.state.lock();
+        let owners = state.vms.values().map(|vm| &vm.owner).chain(state.volumes.values().map(|volume| &volume.owner));
+        let old = owners.flatten().find(|owner| owner.management_cluster == PREVIOUS);
+        old.map_or(Ok(()), |owner| Err(format!("{} has the old mark", owner.resource)))
+    }
+
+    /// Stops a running VM. Returns whether there is one.
+    pub fn stop_vm(&self) -> bool {
+        let running =
+            self.state.lock().vms.values().find(|vm| vm.state() == PowerState::Running).map(|vm| vm.name.clone());
+        running.inspect(|name| self.stop_vm_named(name)).is_some()
+    }
+
+    pub fn stop_vm_named(&self, name: &str) {
+        let state = &mut *self.state.lock();
+        if let Some(urn) = state.vms.values().find(|vm| vm.name == name).map(|vm| vm.urn.clone()) {
+            state.set_state(&urn, PowerState::Stopped);
+            self.workload.power_off(name);
+        }
+    }
+
+    /// Deletes a VM, and keeps the volumes that were attached to it.
+    pub fn remove_vm(&self, urn: &str) {
+        let state = &mut *self.state.lock();
+        state.networks.remove(urn);
+        if let Some(vm) = state.vms.remove(urn) {
+            self.workload.power_off(&vm.name);
+            state.media.retain(|path, _| !path.starts_with(&format!("iso/{}-", vm.name)));
+        }
+        for volume in state.volumes.values_mut().filter(|volume| volume.machine_urns == [urn]) {
+            (volume.bound, volume.machine_urns) = (false, Vec::new());
+        }
+    }
+
+    /// Deletes a running VM. Returns whether there is one.
+    pub fn lose_vm(&self) -> bool {
+        let is_stopped = self.stop_vm();
+        self.state.lock().vms.retain(|_, vm| !is_stopped || vm.state() != PowerState::Stopped);
+        is_stopped
+    }
+
+    /// Deletes a volume. Returns whether there is one.
+    pub fn lose_volume(&self) -> bool {
+        let state = &mut *self.state.lock();
+        let Some((urn, _)) = state.volumes.iter().find(|(_, volume)| volume.usable) else { return false };
+        let urn = urn.clone();
+        state.volumes.remove(&urn);
+        state.vms.values_mut().for_each(|vm| vm.disks.retain(|disk| disk.volume_urn != urn));
+        true
+    }
+}

@@ -1,0 +1,116 @@
+//! What people and tools do to a control plane. None of it may cost a Machine or a certificate authority that was not
+//! deleted on purpose.
+
+use futures::FutureExt;
+use kube_model::Propagation;
+use serde_json::{Value, json};
+
+use super::{TIMEOUT, checks::wait_until_updated};
+use crate::{
+    journal::Violation,
+    kinds::{KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, SECRET, SIM_MACHINE, SIM_TEMPLATE},
+    scenarios::user::{Mistake, User},
+    store::{is_deleting, items, text},
+};
+
+type Done = Result<(), Violation>;
+
+/// The state is the number of replicas.
+pub(super) const ALL: &[Mistake<u64>] = &[
+    ("deletes the control plane", |user, replicas| {
+        keeping_machines(user, *replicas, delete_control_plane(user)).boxed()
+    }),
+    ("deletes the template", |user, replicas| keeping_machines(user, *replicas, delete_template(user)).boxed()),
+    ("deletes the kubeconfig", |user, replicas| keeping_machines(user, *replicas, delete_kubeconfig(user)).boxed()),
+    ("restores a backup", |user, replicas| keeping_machines(user, *replicas, restore(user)).boxed()),
+    ("replaces the control plane with its manifest", |user, replicas| replace(user, *replicas).boxed()),
+];
+
+/// Makes a mistake on a control plane in its desired state, which must return to it with the same Machines and CA.
+async fn keeping_machines(user: &User<'_>, replicas: u64, mistake: impl Future<Output = Done>) -> Done {
+    let store = &user.world.user;
+    let uids = || {
+        let objects =
+            store.list(MACHINE).into_iter().chain(store.get(SECRET, "c-ca")).filter(|object| !is_deleting(object));
+        objects.map(|object| text(&object, "/metadata/uid").to_owned()).collect::<Vec<_>>()
+    };
+    wait_until_updated(user.world, replicas).await?;
+    let before = uids();
+    mistake.await?;
+    user.look_away().await;
+    wait_until_updated(user.world, replicas).await?;
+    if uids() == before {
+        Ok(())
+    } else {
+        Err(Violation::new("data", "a Machine or the certificate authority was deleted"))
+    }
+}
+
+/// Deletes the control plane with any policy, and undoes that as its condition advises.
+async fn delete_control_plane(user: &User<'_>) -> Done {
+    let Some(manifest) = user.manifest(KUBEADM_CONTROL_PLANE, "cp") else { return Ok(()) };
+    if !user.delete(KUBEADM_CONTROL_PLANE, "cp", user.any_policy()) {
+        return Ok(());
+    }
+    user.look_away().await;
+    user.delete(KUBEADM_CONTROL_PLANE, "cp", Propagation::Orphan);
+    let is_gone = || {
+        user.world
+            .user
+            .get(KUBEADM_CONTROL_PLANE, "cp")
+            .map_or(Ok(()), |it| Err(format!("it remains: {}", it["status"])))
+    };
+    user.world.wait_until("advice", TIMEOUT, is_gone).await?;
+    user.world.user.create(KUBEADM_CONTROL_PLANE, manifest);
+    Ok(())
+}
+
+async fn delete_template(user: &User<'_>) -> Done {
+    let control_plane = user.world.user.get(KUBEADM_CONTROL_PLANE, "cp").unwrap_or_default();
+    let name = text(&control_plane, "/spec/machineTemplate/spec/infrastructureRef/name");
+    let Some(manifest) = user.manifest(SIM_TEMPLATE, name) else { return Ok(()) };
+    user.delete(SIM_TEMPLATE, name, user.any_policy());
+    user.look_away().await;
+    user.world.user.create(SIM_TEMPLATE, manifest);
+    Ok(())
+}
+
+async fn delete_kubeconfig(user: &User<'_>) -> Done {
+    user.delete(SECRET, "c-kubeconfig", user.any_policy());
+    let exists =
+        || user.world.user.get(SECRET, "c-kubeconfig").map(drop).ok_or_else(|| "there is no kubeconfig".to_owned());
+    user.world.wait_until("converges", TIMEOUT, exists).await
+}
+
+/// Removes the owners of all objects and the status of the control plane, as a restore does.
+async fn restore(user: &User<'_>) -> Done {
+    let store = &user.world.user;
+    for kind in [SECRET, KUBEADM_CONFIG, SIM_MACHINE, MACHINE, KUBEADM_CONTROL_PLANE] {
+        // The model of the bootstrap provider does not own its Secrets again.
+        for object in store.list(kind).iter().filter(|object| object["data"].get("format").is_none()) {
+            store.merge(kind, text(object, "/metadata/name"), json!({"metadata": {"ownerReferences": null}}));
+        }
+    }
+    store.merge_status(KUBEADM_CONTROL_PLANE, "cp", Value::Null);
+    let are_owned = || {
+        let mut objects = store.list(MACHINE).into_iter().chain(store.get(SECRET, "c-ca"));
+        let is_owned = |object: &Value| items(object, "/metadata/ownerReferences").any(|owner| owner["name"] == "cp");
+        objects
+            .find(|object| !is_owned(object))
+            .map_or(Ok(()), |it| Err(format!("{} has no owner", it["metadata"]["name"])))
+    };
+    user.world.wait_until("owners return", TIMEOUT, are_owned).await
+}
+
+/// Replaces the control plane while it creates a Machine, if it has one to spare.
+async fn replace(user: &User<'_>, replicas: u64) -> Done {
+    wait_until_updated(user.world, replicas).await?;
+    if let Some(machine) = user.random.choose(&user.world.user.list(MACHINE)).filter(|_| replicas == 3) {
+        user.delete(MACHINE, text(machine, "/metadata/name"), Propagation::Background);
+    }
+    for _ in 0..5 {
+        user.replace(KUBEADM_CONTROL_PLANE, "cp")?;
+        tokio::time::sleep(user.random.between(std::time::Duration::ZERO, std::time::Duration::from_secs(10))).await;
+    }
+    Ok(())
+}
