@@ -50,10 +50,10 @@ pub fn address_fingerprint(pid: i32) -> String {
 /// Uses the routes to networks of NICs, which exist for IPv4 addresses, and global IPv6 addresses (scope 00).
 fn fingerprint(routes: &str, inet6: &str) -> String {
     let own =
-        routes.lines().filter(|line| line.starts_with("eth") && line.split_whitespace().nth(2) == Some("00000000"));
+        routes.lines().filter(|line| line.starts_with("ens") && line.split_whitespace().nth(2) == Some("00000000"));
     let global = inet6.lines().filter(|line| {
         let mut fields = line.split_whitespace().skip(3);
-        fields.next() == Some("00") && fields.nth(1).is_some_and(|name| name.starts_with("eth"))
+        fields.next() == Some("00") && fields.nth(1).is_some_and(|name| name.starts_with("ens"))
     });
     own.chain(global).collect::<Vec<_>>().join("\n")
 }
@@ -72,7 +72,7 @@ fn parse(hostname: &str, links: &str) -> serde_json::Result<Report> {
     let links: Vec<Link> = serde_json::from_str(links)?;
     let mut addresses = Vec::new();
     // Other interfaces belong to Pods.
-    for link in links.into_iter().filter(|link| link.ifname.starts_with("eth")) {
+    for link in links.into_iter().filter(|link| link.ifname.starts_with("ens")) {
         for address in link.addr_info {
             if let (Some(local), "global") = (address.local, address.scope.as_str()) {
                 addresses.push((link.address.clone(), local));
@@ -90,13 +90,13 @@ mod tests {
     #[test]
     fn fingerprint_contains_addresses_of_nics() {
         let head = "Iface\tDestination\tGateway \tFlags\n";
-        let own = "eth0\t00004D0A\t00000000\t0001\n";
-        let others = "eth0\t00000000\t01004D0A\t0003\ncni0\t0000F40A\t00000000\t0001\n";
+        let own = "ens3\t00004D0A\t00000000\t0001\n";
+        let others = "ens3\t00000000\t01004D0A\t0003\ncni0\t0000F40A\t00000000\t0001\n";
         assert_eq!(fingerprint(head, ""), "");
         assert_eq!(fingerprint(&format!("{head}{others}"), ""), "", "ignores gateways and bridges of Pods");
         assert_eq!(fingerprint(&format!("{head}{own}{others}"), ""), own.trim_end());
-        let link = "fe800000000000002a6ed4fffe000001 02 40 20 80     eth0\n";
-        let global = "fd000000000000000000000000000011 02 40 00 80     eth0\n";
+        let link = "fe800000000000002a6ed4fffe000001 02 40 20 80     ens3\n";
+        let global = "fd000000000000000000000000000011 02 40 00 80     ens3\n";
         let loopback = "00000000000000000000000000000001 01 80 10 80       lo\n";
         assert_eq!(fingerprint(head, &format!("{loopback}{link}{global}")), global.trim_end());
     }
@@ -105,7 +105,7 @@ mod tests {
     fn reports_global_addresses_of_nics() {
         let links = r#"[{},
             {"ifname":"lo","address":"00:00:00:00:00:00","addr_info":[{"local":"127.0.0.1","scope":"host"}]},
-            {"ifname":"eth0","address":"28:6e:d4:00:00:01",
+            {"ifname":"ens3","address":"28:6e:d4:00:00:01",
              "addr_info":[{"local":"10.77.1.1","scope":"global"},{"local":"fe80::1","scope":"link"}]},
             {"ifname":"cni0","address":"aa:aa:aa:aa:aa:aa","addr_info":[{"local":"10.244.0.1","scope":"global"}]}]"#;
         let report = parse("cp-1\n", links).unwrap();
