@@ -8,7 +8,6 @@ use std::{
 };
 
 use dcs_simulator::site::inventory::SiteFile;
-use futures::{StreamExt, stream};
 use reqwest::{Method, header::HeaderMap};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -127,22 +126,80 @@ async fn run_all(calls: &[Call]) {
     client.end().await;
 }
 
-async fn check(text: &str) {
-    let tests: BTreeMap<String, Vec<Call>> = serde_saphyr::from_str(text).unwrap();
-    let ended = stream::iter(tests).map(|(name, calls)| async {
-        let ended = tokio::spawn(async move { run_all(&calls).await }).await;
-        ended.is_err().then_some(name)
-    });
-    let failed: Vec<String> = ended.buffer_unordered(4).filter_map(std::future::ready).collect().await;
-    assert!(failed.is_empty(), "failed: {failed:?}");
+/// Makes a test of each list of calls in a file, so that it can be selected by its name.
+macro_rules! tests {
+    ($file:ident: $($name:ident,)*) => {
+        mod $file {
+            fn lists() -> super::BTreeMap<String, Vec<super::Call>> {
+                serde_saphyr::from_str(include_str!(concat!(stringify!($file), ".yaml"))).unwrap()
+            }
+
+            $(
+                #[tokio::test(flavor = "multi_thread")]
+                async fn $name() {
+                    super::run_all(&lists()[stringify!($name)]).await;
+                }
+            )*
+
+            #[test]
+            fn has_a_test_for_each_list() {
+                let mut lists = lists();
+                $(lists.remove(stringify!($name));)*
+                assert!(lists.is_empty(), "add these names to `tests!`: {:?}", lists.keys());
+            }
+        }
+    };
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn refuses_invalid_calls() {
-    check(include_str!("refusals.yaml")).await;
+tests! {
+    refusals:
+    unknown_paths_and_objects,
+    invalid_and_unsupported_filters,
+    invalid_clones,
+    changes_of_a_vm_and_its_template_during_a_clone,
+    changes_of_a_vm_that_is_cloned,
+    operations_in_a_wrong_power_state,
+    invalid_volumes,
+    invalid_operations_on_attached_volumes,
+    invalid_operations_on_media,
+    invalid_files,
+    invalid_drs_rules,
+    calls_without_a_valid_token_or_site,
+    calls_after_the_logout,
+    calls_without_a_supported_version,
+    changes_by_other_users_than_administrators,
+    more_sessions_than_a_user_may_have,
+    logins_of_a_locked_user,
+    logins_with_wrong_headers,
+    logins_by_the_state_of_the_account,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn performs_operations() {
-    check(include_str!("operations.yaml")).await;
+tests! {
+    operations:
+    find_objects_by_a_part_of_their_name,
+    return_pages_and_folders_of_a_type,
+    return_hosts_and_resources_of_a_cluster,
+    return_datastore_clusters_and_port_groups,
+    filter_and_sort_vms,
+    return_nulls_in_lists_of_vms,
+    ignore_urns_of_tasks_with_other_parameters,
+    start_and_stop_a_vm_with_a_medium,
+    attach_expand_and_detach_a_volume,
+    create_clones_in_folders_and_move_them,
+    reboot_pause_hibernate_and_resume_a_vm,
+    change_a_vm_and_its_custom_properties,
+    clone_a_vm_with_an_existing_volume_to_a_host,
+    create_templates_from_a_vm_and_a_template,
+    delete_a_vm_but_keep_its_disks,
+    find_and_expand_a_free_volume,
+    create_find_and_delete_folders,
+    cancel_waiting_tasks_only,
+    return_features_of_an_operating_system,
+    depend_on_the_storage_type_of_a_disk,
+    start_clones_unless_autoboot_is_false,
+    clone_requested_disks_of_which_copies_keep_the_size_of_the_template,
+    leave_a_vm_without_disks_after_a_failed_clone_or_none,
+    keep_an_existing_volume_after_a_failed_clone,
+    keep_a_medium_after_a_power_off_since_release_8,
+    start_the_vms_of_an_exclusion_rule_on_different_hosts,
 }

@@ -1,19 +1,19 @@
 # Calls that succeed, by the operation that they test. `calls.rs` describes the fields.
 
-find objects by a part of their name:
+find_objects_by_a_part_of_their_name:
 - {call: "GET /clusters?name=COMPUTE", has: {/clusters/0/name: compute-kubernetes}}
 - {call: "GET /vms?isTemplate=true&name=BASALT-n", has: {/vms/0/name: basalt-node}}
 - {call: "GET /dvswitchs?name=dvs", save: {switch: /dvSwitchs/0/uri}}
 - {call: "GET $switch/portgroups?portGroupName=PG", has: {/total: 2}}
 
-return pages and folders of a type:
+return_pages_and_folders_of_a_type:
 - call: GET /datastores?limit=2&offset=2&scope=$site:clusters:17
   has: {/total: 3, /datastores/0/name: ds-san-3}
 # Without a type, the list contains cluster folders.
 - {call: "GET /folder?parentObjUrn=$site", has: {/total: 0}}
 - {call: "GET /folder?parentObjUrn=$site&type=1", has: {/folders/0/name: kubernetes}}
 
-return hosts and resources of a cluster:
+return_hosts_and_resources_of_a_cluster:
 - {call: GET /hosts, has: {/total: 3}, save: {host: /hosts/0, uri: /hosts/0/uri}}
 - {call: "GET /hosts?limit=2&offset=2", has: {/total: 3, /hosts/0/name: CNA-03}}
 - {call: "GET /hosts?scope=$site:datastorecluster:5&name=cna-01", has: {/total: 1}}
@@ -24,7 +24,7 @@ return hosts and resources of a cluster:
   has: {"": {cpuResource: $cpu, memResource: $memory}, /memResource: {totalSizeMB: 1572864, allocatedSizeMB: 0}}
 - {call: "GET /clusters?parentObjUrn=$site:datastorecluster:5", has: {/clusters/0/name: compute-kubernetes}}
 
-return datastore clusters and port groups:
+return_datastore_clusters_and_port_groups:
 - call: GET /datastore-cluster
   has: {/datastoreClusters/0/datastoreNum: 2, /datastoreClusters/0/diskNum: 1}
   save: {cluster: /datastoreClusters/0/urn}
@@ -34,7 +34,7 @@ return datastore clusters and port groups:
 - {call: POST /datastores/action/refresh, body: {datastoreUrns: [$store]}}
 - {call: "GET /tasks?type=RefreshDatastore", has: {/total: 1}}
 
-filter and sort VMs:
+filter_and_sort_vms:
 - {call: POST $template/action/clone, body: {name: a, autoBoot: false}}
 - {call: POST $template/action/clone, body: {name: c, autoBoot: false}}
 - {call: POST $template/action/clone, body: {name: b, autoBoot: false}}
@@ -53,7 +53,7 @@ filter and sort VMs:
   has: {/vms/0: {urn: $c, uri: $uri, uuid: $uuid, name: c, status: stopped}}
 - {call: "GET /vms?vmId=i-000004A3&detail=2", has: {/vms/0: $vm}}
 
-return nulls in lists of VMs:
+return_nulls_in_lists_of_vms:
 - call: GET /vms
   has:
     /vms/0/description: null
@@ -63,7 +63,7 @@ return nulls in lists of VMs:
     /vms/0/vmConfig/disks: null
     /vms/0/vmConfig/nics/0/name: null
 
-ignore URNs of tasks with other parameters:
+ignore_urns_of_tasks_with_other_parameters:
 - {call: POST $template/action/clone, body: {autoBoot: false}}
 - {call: POST $template/action/clone, body: {autoBoot: false}}
 - {call: POST $template/action/clone, body: {autoBoot: false}}
@@ -72,7 +72,7 @@ ignore URNs of tasks with other parameters:
 - {call: "GET /tasks?taskUrns=$a&taskUrns=$b&limit=100&offset=0", has: {/total: 3}}
 - {call: "GET /tasks?taskUrns=$a,$b", has: {/total: 0}}
 
-start and stop a VM with a medium:
+start_and_stop_a_vm_with_a_medium:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: UPLOAD m1.iso}
 - {call: POST $vm/action/attachCdrom, body: {devicePath: 8@m1.iso, protocol: file, attachAtPowerOn: true}}
@@ -83,7 +83,7 @@ start and stop a VM with a medium:
 - {call: POST $vm/action/detachCdrom}
 - {call: POST $vm/action/stop, body: {mode: safe}}
 
-attach, expand and detach a volume:
+attach_expand_and_detach_a_volume:
 - {call: POST $template/action/clone, body: {name: m1, autoBoot: false}, save: {vm: /uri}}
 - call: POST /volumes
   body:
@@ -105,7 +105,7 @@ attach, expand and detach a volume:
   body: {volumes: [{volumeUrn: $urn, customProperties: {a: b, capi-dcs: ""}}]}
 - {call: GET $uri, has: {/quantityGB: 50, /customProperties: {a: b}}}
 
-create clones in folders and move them:
+create_clones_in_folders_and_move_them:
 - {call: POST $template/action/clone, body: {autoBoot: false, parentObjUrn: "$site:folders:391"}, save: {vm: /uri}}
 - {call: GET $vm, has: {/params/parentObjUrn: "$site:folders:391"}}
 - {call: PATCH control/policy, body: {cloneTakesFolder: false}}
@@ -121,7 +121,7 @@ create clones in folders and move them:
   has: {/moveVmsSucceededList/0/vmName: m2, /moveVmsFaileddList/0/errorCode: "10300001"}
 - {call: GET $vm, has: {/params/parentObjUrn: "$site:folders:391"}}
 
-reboot, pause, hibernate and resume a VM:
+reboot_pause_hibernate_and_resume_a_vm:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: POST $vm/action/start, body: {mode: force}}
 - {call: GET $vm, has: {/status: running}}
@@ -137,7 +137,7 @@ reboot, pause, hibernate and resume a VM:
 - {call: GET $vm, has: {/status: running}}
 - {call: GET control/vms, has: {/1/boots: 2}}
 
-change a VM and its custom properties:
+change_a_vm_and_its_custom_properties:
 - {call: POST $template/action/clone, body: {name: m, autoBoot: false}, save: {vm: /uri}}
 - {call: PUT $vm, body: {name: renamed, group: g, externalUuid: 3f0b6a52-0000-4000-8000-000000000001}}
 - {call: PUT $vm, body: {cpu: {quantity: 7}}}
@@ -147,7 +147,7 @@ change a VM and its custom properties:
 - call: GET /vms?externalUuid=3f0b6a52-0000-4000-8000-000000000001&detail=2
   has: {/vms/0/name: renamed, /vms/0/group: g, /vms/0/vmConfig/cpu/quantity: 7, /vms/0/customProperties: {c: d}}
 
-clone a VM with an existing volume to a host:
+clone_a_vm_with_an_existing_volume_to_a_host:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: POST /volumes, body: {quantityGB: 10, datastoreUrn: $store}, save: {volume: /urn}}
 - {call: GET /hosts, save: {host: /hosts/1/urn}}
@@ -166,7 +166,7 @@ clone a VM with an existing volume to a host:
 - {call: GET $copy, has: {/hostUrn: $host, /location: $host, /vmConfig/disks/1/volumeUrn: $volume}}
 - {call: "GET /tasks?type=CloneVM", has: {/total: 1}}
 
-create templates from a VM and a template:
+create_templates_from_a_vm_and_a_template:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: POST $vm/action/clone, body: {name: a, isTemplate: true}}
 - {call: "GET /tasks?type=CreateTemplateFromVM", has: {/total: 1}}
@@ -175,7 +175,7 @@ create templates from a VM and a template:
 - {call: "GET /tasks?type=CloneTemplate", has: {/total: 1}}
 - {call: "GET /vms?isTemplate=true&name=b&orderField=name&order=ASC", has: {/vms/0/name: b, /vms/0/status: stopped}}
 
-delete a VM but keep its disks:
+delete_a_vm_but_keep_its_disks:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: GET $vm, save: {volume: /vmConfig/disks/0/volumeUrn}}
 - {call: "DELETE $vm?holdTime=24&isReserveDisks=1"}
@@ -183,7 +183,7 @@ delete a VM but keep its disks:
 - {call: "DELETE $vm?vmBin=1&isReserveDisks=1"}
 - {call: "GET /volumes?limit=10&offset=0&volUrns=$volume", has: {/volumes/0/bindToVm: 2}}
 
-find and expand a free volume:
+find_and_expand_a_free_volume:
 - call: POST /volumes
   body: {quantityGB: 1, datastoreUrn: $store, customProperties: {key: Value}, unknown: 1}
   save: {uri: /uri}
@@ -198,7 +198,7 @@ find and expand a free volume:
 - {call: POST $uri/action/expandVol, body: {size: 2048}}
 - {call: GET $uri, has: {/quantityGB: 2}}
 
-create, find and delete folders:
+create_find_and_delete_folders:
 - {call: POST /folder, body: {name: parent, type: 1, parentObjUrn: $site}, save: {parent: /urn, parent_uri: /uri}}
 - {call: POST /folder, body: &child {name: child, type: 1, parentObjUrn: $parent}, save: {child: /urn, child_uri: /uri}}
 - {call: POST /folder, body: *child, error: 10300619}
@@ -211,7 +211,7 @@ create, find and delete folders:
 - {call: DELETE $parent_uri, has: {"": {}}}
 - {call: DELETE $parent_uri, error: 10300621}
 
-cancel waiting tasks only:
+cancel_waiting_tasks_only:
 - {call: PATCH control/policy, body: {deploySlots: 1}}
 - {call: POST control/task-faults, body: {task: DeployVM, times: 1, stallAt: 40}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {running: /taskUri}, is_stalled: true}
@@ -226,11 +226,11 @@ cancel waiting tasks only:
 - {call: POST control/tasks/resume, has: {/resumed: 1}}
 - {call: GET $running, has: {/status: success}}
 
-return features of an operating system:
+return_features_of_an_operating_system:
 - {call: GET /vms/osversions/10088, has: {/osVersion: 10088, /supportDiskHotPlug: true}}
 - {call: GET /vms/osversions/linux, error: 10000001}
 
-depend on the storage type of a disk:
+depend_on_the_storage_type_of_a_disk:
 - {call: POST control/datastores, body: {name: dsware, capacityGb: 1000, storageType: DSWARE}}
 - {call: POST control/datastores, body: {name: san, capacityGb: 1000, storageType: advanceSan}}
 - {call: POST control/datastores, body: {name: evol, capacityGb: 1000, storageType: eVol}}
@@ -267,13 +267,13 @@ depend on the storage type of a disk:
 - {call: GET $volume, has: {/indepDisk: true}}
 - {call: POST /volumes, body: {quantityGB: 1, volType: 1, datastoreUrn: "$site:datastores:13"}, error: 10420066}
 
-start clones unless autoBoot is false:
+start_clones_unless_autoboot_is_false:
 - {call: POST $template/action/clone, body: {autoBoot: null}, save: {started: /uri}}
 - {call: GET $started, has: {/status: running}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {stopped: /uri}}
 - {call: GET $stopped, has: {/status: stopped}}
 
-clone requested disks, of which copies keep the size of the template:
+clone_requested_disks_of_which_copies_keep_the_size_of_the_template:
 - call: POST control/templates
   body: {name: large, datastore: ds-san-1, disksGb: [40, 20, 20, 20], nics: [dvs-kubernetes/pg-nodes]}
   save: {large: /id}
@@ -297,7 +297,7 @@ clone requested disks, of which copies keep the size of the template:
     /vmConfig/disks/3/isThin: true
     /vmConfig/disks/3/sequenceNum: 5
 
-leave a VM without disks after a failed clone, or none:
+leave_a_vm_without_disks_after_a_failed_clone_or_none:
 - {call: POST control/task-faults, body: {times: 1, fail: {at: 50, code: 10300152}}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, error: 10300152, save: {vm: /uri}}
 - {call: GET $vm, has: {/status: stopped, /vmConfig/disks: []}}
@@ -305,7 +305,7 @@ leave a VM without disks after a failed clone, or none:
 - {call: POST $template/action/clone, body: {autoBoot: false}, error: 10300152, save: {vm: /uri}}
 - {call: GET $vm, error: 10300001}
 
-keep an existing volume after a failed clone:
+keep_an_existing_volume_after_a_failed_clone:
 - {call: POST /volumes, body: {quantityGB: 10, datastoreUrn: $store}, save: {volume: /urn}}
 - {call: POST control/task-faults, body: {times: 1, fail: {at: 50, code: 10300152}}}
 - call: POST $template/action/clone
@@ -314,7 +314,7 @@ keep an existing volume after a failed clone:
 - {call: "GET /volumes?limit=10&offset=0&attachstatus=1", has: {/total: 1, /volumes/0/urn: $volume}}
 
 # Release 6 has media for running VMs only.
-keep a medium after a power-off since release 8:
+keep_a_medium_after_a_power_off_since_release_8:
 - {call: UPLOAD a.iso}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: POST $vm/action/attachCdrom, body: {devicePath: 8@a.iso, protocol: file, attachAtPowerOn: true}}
@@ -329,7 +329,7 @@ keep a medium after a power-off since release 8:
   body: {devicePath: 8@a.iso, protocol: datastore, attachAtPowerOn: true}
   error: 10300015
 
-start the VMs of an exclusion rule on different hosts:
+start_the_vms_of_an_exclusion_rule_on_different_hosts:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {a: /urn, vm_a: /uri}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {b: /urn, vm_b: /uri}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {c: /urn, vm_c: /uri}}

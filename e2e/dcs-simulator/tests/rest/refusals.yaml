@@ -1,6 +1,6 @@
 # Calls that VRM refuses. The simulator must refuse whatever a real site refuses. `calls.rs` describes the fields.
 
-unknown paths and objects:
+unknown_paths_and_objects:
 - {call: GET /nothing, status: 404, error: 10000001}
 - {call: PATCH /vms, status: 405, error: 10000001}
 - {call: GET /volumes/abc, error: 10000001}
@@ -16,7 +16,7 @@ unknown paths and objects:
 - {call: GET /dvswitchs/9/portgroups, error: 10540010}
 - {call: GET /dvswitchs/1/portgroups/99, error: 10540108}
 
-invalid and unsupported filters:
+invalid_and_unsupported_filters:
 - {call: "GET /vms?limit=0", error: 10000001}
 - {call: "GET /vms?limit=101", error: 10000001}
 - {call: "GET /vms?offset=-1", error: 10000001}
@@ -45,7 +45,7 @@ invalid and unsupported filters:
 - {call: "GET /folder?type=7", error: 10000001}
 - {call: "GET /folder?type=1&parentObjUrn=$site:folders:9", error: 10300621}
 
-invalid clones:
+invalid_clones:
 - {call: POST /volumes, body: {quantityGB: 10, datastoreUrn: $store}, save: {volume: /urn}}
 - call: POST $template/action/clone
   refused:
@@ -96,7 +96,7 @@ invalid clones:
 - {call: POST $template/action/clone, body: &used {clonedVmUUID: 3f0b6a52-0000-4000-8000-000000000001}}
 - {call: POST $template/action/clone, body: *used, error: 10300451}
 
-changes of a VM and its template during a clone:
+changes_of_a_vm_and_its_template_during_a_clone:
 - {call: POST /volumes, body: {quantityGB: 10, datastoreUrn: $store}, save: {volume: /urn}}
 - {call: POST control/task-faults, body: {task: DeployVM, times: 1, stallAt: 40}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}, is_stalled: true}
@@ -112,7 +112,7 @@ changes of a VM and its template during a clone:
 - {call: PUT $template, body: {isTemplate: false}, error: 10300133}
 - {call: POST control/tasks/resume}
 
-changes of a VM that is cloned:
+changes_of_a_vm_that_is_cloned:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: POST control/task-faults, body: {task: CloneVM, times: 1, stallAt: 40}}
 - {call: POST $vm/action/clone, body: {autoBoot: false}, save: {task: /taskUri}, is_stalled: true}
@@ -124,7 +124,7 @@ changes of a VM that is cloned:
 - {call: POST $vm/action/clone, body: {}, error: 10300320}
 - {call: POST $template/action/start, error: 10300021}
 
-operations in a wrong power state:
+operations_in_a_wrong_power_state:
 - {call: PATCH control/policy, body: {toolsWithoutGuest: false}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: POST /volumes, body: {quantityGB: 1, datastoreUrn: $store}, save: {volume: /urn}}
@@ -157,7 +157,7 @@ operations in a wrong power state:
 - {call: "DELETE $vm?vmBin=1"}
 - {call: DELETE $vm, error: 10300001}
 
-invalid volumes:
+invalid_volumes:
 - {call: POST control/datastores, body: {name: a, capacityGb: 20000, storageType: LOCALPOME, thin: false}}
 - {call: POST control/datastores, body: {name: b, capacityGb: 20000, storageType: eVol}}
 - call: POST /volumes
@@ -186,7 +186,7 @@ invalid volumes:
 # Only that of the VM template.
 - {call: "GET /volumes?limit=10&offset=0", has: {/total: 1}}
 
-invalid operations on attached volumes:
+invalid_operations_on_attached_volumes:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {one: /uri}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {other: /uri}}
 - {call: POST /volumes, body: {quantityGB: 10, datastoreUrn: $store}, save: {free: /urn}}
@@ -234,7 +234,7 @@ invalid operations on attached volumes:
 - {call: POST $one/action/attachvol, body: {volUrn: $free, sequenceNum: 5}, error: 10300320}
 - {call: POST $one/action/detachvol, body: {volUrn: $attached}, error: 10300569}
 
-invalid operations on media:
+invalid_operations_on_media:
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
 - {call: UPLOAD a.iso}
 - {call: GET /datastores/8/file, save: {file: /files/0/id}}
@@ -261,7 +261,7 @@ invalid operations on media:
 - {call: POST $vm/action/detachCdrom}
 - {call: DELETE /datastores/8/file/$file, has: {"": {}}}
 
-invalid files:
+invalid_files:
 - {call: UPLOAD existing.iso}
 - {call: PUT control/datastores/ds-san-2, body: {uploads: false}}
 - {call: POST /datastores/99/applyUpload, body: {fileName: a.iso, fileSize: 1}, error: 10410006}
@@ -280,7 +280,7 @@ invalid files:
 - {call: DELETE /datastores/99/applyUpload, body: {hostId: 101}, error: 10410006}
 - {call: DELETE /datastores/8/file/1, error: 10000008}
 
-invalid DRS rules:
+invalid_drs_rules:
 - {call: PATCH control/policy, body: {ruleMaxVms: 2}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {a: /urn}}
 - {call: POST $template/action/clone, body: {autoBoot: false}, save: {b: /urn}}
@@ -350,26 +350,26 @@ invalid DRS rules:
   refused:
   - [10300137, {drsSetting: {drsRules: [{operationType: 2, ruleType: 2, ruleName: one-too-many}]}}]
 
-calls without a valid token or site:
+calls_without_a_valid_token_or_site:
 - {call: GET /service/versions, headers: {}, has: {/versions/0/version: v8.1}}
 - {call: GET /service/sites, headers: {}, status: 401, error: 10000002}
 - {call: GET /service/sites/FFFFFFFF/vms, headers: {X-Auth-Token: $token}, error: 10000020}
 - {call: POST control/clock/advance, body: {ms: 600001}}
 - {call: GET /vms, status: 401, error: 10000002}
 
-calls after the logout:
+calls_after_the_logout:
 - {call: DELETE /service/session, headers: {X-Auth-Token: $token}}
 - {call: GET /vms, status: 401, error: 10000002}
 - {call: DELETE /service/session, headers: {X-Auth-Token: $token}, status: 401, error: 10000002}
 
-calls without a supported version:
+calls_without_a_supported_version:
 - {call: GET /service/sites, headers: {X-Auth-Token: $token, Accept: application/json}, error: 10000022}
 - {call: GET /service/sites, headers: {X-Auth-Token: $token, Accept: application/json;version=}, error: 10000022}
 - {call: GET /service/sites, headers: {X-Auth-Token: $token, Accept: application/json;version=9.9}, error: 10000022}
 - {call: GET /service/sites, headers: {X-Auth-Token: $token, Accept: application/json;version=v8.0}}
 - {call: GET /service/sites, headers: {X-Auth-Token: $token, Accept: "*/*", version: "8.1"}}
 
-changes by other users than administrators:
+changes_by_other_users_than_administrators:
 - call: POST /service/session
   headers: {X-Auth-User: audrey, X-Auth-Key: Auditor@1, X-ENCRYPT-ALGORITHM: "1"}
   save: {auditor: /token}
@@ -388,7 +388,7 @@ changes by other users than administrators:
   status: 500
   error: 10000003
 
-more sessions than a user may have:
+more_sessions_than_a_user_may_have:
 - call: POST /service/session
   headers: {X-Auth-User: audrey, X-Auth-Key: Auditor@1, X-ENCRYPT-ALGORITHM: "1"}
 - call: POST /service/session
@@ -398,7 +398,7 @@ more sessions than a user may have:
 - call: POST /service/session
   headers: {X-Auth-User: audrey, X-Auth-Key: Auditor@1, X-ENCRYPT-ALGORITHM: "1"}
 
-logins of a locked user:
+logins_of_a_locked_user:
 - call: POST /service/session
   headers: {X-Auth-User: basalt, X-Auth-Key: wrong, X-ENCRYPT-ALGORITHM: "1"}
   error: 10100103
@@ -421,7 +421,7 @@ logins of a locked user:
 - call: POST /service/session
   headers: {X-Auth-User: basalt, X-Auth-Key: Basalt@12345, X-ENCRYPT-ALGORITHM: "1"}
 
-logins with wrong headers:
+logins_with_wrong_headers:
 - call: POST /service/session
   headers: {X-Auth-User: basalt, X-ENCRYPT-ALGORITHM: "1"}
   error: 10000001
@@ -455,7 +455,7 @@ logins with wrong headers:
   error: 10100103
 - {call: GET control/counters, has: {/logins: 11, /failedLogins: 10}}
 
-logins by the state of the account:
+logins_by_the_state_of_the_account:
 - {call: PUT control/users/basalt, body: {account: locked}}
 - call: POST /service/session
   headers: {X-Auth-User: basalt, X-Auth-Key: Basalt@12345, X-ENCRYPT-ALGORITHM: "1"}
