@@ -187,7 +187,7 @@ DCSMachine:
     PoolDeleting:
       waits: user
       cause: The DCSIpHostnamePool of the machine is being deleted, and has no other machines or volumes.
-      cure: Apply the pool again when it is gone, or use another pool in the template and delete the Machine.
+      cure: Apply the pool again when it no longer exists, or use another pool in the template and delete the Machine.
     IPPoolExhausted:
       waits: user
       cause: All entries of the pool are in use, or have volumes of other clusters.

@@ -68,7 +68,7 @@ pub const IDENTITY: ProviderIdentity = ProviderIdentity {
     provider: "control-plane-kubeadm",
     version: env!("CARGO_PKG_VERSION"),
     lease: "kubeadm-control-plane-manager-leader-election-capi",
-    field_manager: controlplane::names::FIELD_MANAGER,
+    field_manager: api::names::FIELD_MANAGER,
 };
 
 /// Starts the provider and runs it until SIGTERM or SIGINT.

@@ -23,10 +23,10 @@ use tokio::{runtime::Handle, time::timeout};
 use crate::{
     api::{
         conversion, defaulting,
+        names::{NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
         v1beta2::{KubeadmControlPlane, KubeadmControlPlaneSpec, KubeadmControlPlaneTemplateSpec},
         validation::{self, FeatureGates},
     },
-    controlplane::names::{NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
     external_objects::ExternalObjects,
 };
 

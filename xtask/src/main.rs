@@ -1,6 +1,8 @@
 //! `cargo xtask`: commands for development, tests and the demo.
 
+mod bench;
 mod clean;
+mod demo;
 mod doctor;
 mod environment;
 mod generate;
@@ -10,11 +12,14 @@ mod release;
 mod terms;
 mod test;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::PathBuf,
+    process::{Command, ExitCode},
+};
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use xtask::{dcs_bench, fleet, progress::Progress, toolchain};
+use xtask::{dcs_bench, fleet, packages, progress::Progress, toolchain};
 
 /// Build, run and test Basalt.
 ///
@@ -24,6 +29,9 @@ use xtask::{dcs_bench, fleet, progress::Progress, toolchain};
 struct Cli {
     #[command(subcommand)]
     command: Task,
+    /// Install no system packages. What needs a missing one fails, is skipped, or uses memory guests
+    #[arg(long, global = true)]
+    no_install: bool,
 }
 
 #[derive(Subcommand)]
@@ -45,8 +53,8 @@ enum Task {
     /// Build the immutable image of nodes, as qcow2 and as OVF for DCS
     Image(Box<image::Options>),
     /// Build the pinned versions of Kubernetes, etcd, core Cluster API, containerd and CoreDNS into the cache
-    Toolchain(Peers),
-    /// List missing system packages, and the command that installs them
+    Toolchain(Assets),
+    /// Check the programs and the kernel of this machine, and print the command that installs missing packages
     Doctor {
         /// Install the missing system packages. Requires root on Debian or Ubuntu
         #[arg(long)]
@@ -58,7 +66,7 @@ enum Task {
 
 /// Source of the third-party binaries.
 #[derive(Args, Clone)]
-struct Peers {
+struct Assets {
     /// Directory with `etcd`, `kube-apiserver` and `kubectl` to use instead of building them
     #[arg(long, env = toolchain::USER_ASSETS, value_name = "DIR")]
     assets: Option<PathBuf>,
@@ -69,6 +77,17 @@ struct Peers {
 enum BootFormat {
     Ignition,
     CloudConfig,
+}
+
+/// A flavor of the templates.
+#[derive(Clone, Copy, ValueEnum)]
+enum Flavor {
+    /// Disks are deleted with their machine
+    Default,
+    /// The next machine gets the disks of a pool entry. It needs 3 control plane machines
+    PersistentDisks,
+    /// The cluster is made from a ClusterClass
+    Topology,
 }
 
 /// Implementation of the machines on the simulated site.
@@ -94,6 +113,15 @@ struct Replicas {
     workers: Option<u32>,
 }
 
+impl Replicas {
+    /// Passes the numbers of machines. Without `default`, those that the user has not set are the program's.
+    fn pass(&self, e2e: &mut Command, default: Option<u32>) {
+        for (flag, count) in [("--control-plane", self.control_plane), ("--workers", self.workers)] {
+            e2e.args(count.or(default).map(|count| format!("{flag}={count}")));
+        }
+    }
+}
+
 #[derive(Args)]
 struct Demo {
     #[command(flatten)]
@@ -101,6 +129,9 @@ struct Demo {
     /// Format of the bootstrap data
     #[arg(long, value_enum, default_value = "ignition")]
     boot: BootFormat,
+    /// Create the cluster from this flavor of the templates [default: the manifests of the published DCS provider]
+    #[arg(long, value_enum)]
+    flavor: Option<Flavor>,
     /// Implementation of the machines [default: sandbox if this machine supports it, otherwise memory]
     #[arg(long, value_enum)]
     guests: Option<Guests>,
@@ -111,7 +142,7 @@ struct Demo {
     #[arg(long)]
     keep: bool,
     #[command(flatten)]
-    peers: Peers,
+    assets: Assets,
 }
 
 #[derive(Args)]
@@ -120,7 +151,7 @@ struct Bench {
     #[command(flatten)]
     replicas: Replicas,
     #[command(flatten)]
-    peers: Peers,
+    assets: Assets,
     #[command(subcommand)]
     of: Option<BenchOf>,
 }
@@ -138,7 +169,7 @@ struct Fleet {
     #[command(flatten)]
     options: fleet::Options,
     #[command(flatten)]
-    peers: Peers,
+    assets: Assets,
 }
 
 #[derive(Args)]
@@ -146,7 +177,7 @@ struct Dcs {
     #[command(flatten)]
     options: dcs_bench::Options,
     #[command(flatten)]
-    peers: Peers,
+    assets: Assets,
 }
 
 fn odd(text: &str) -> Result<u32, String> {
@@ -158,6 +189,9 @@ fn odd(text: &str) -> Result<u32, String> {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    if cli.no_install {
+        packages::forbid_installation();
+    }
     match run(cli.command) {
         Ok(code) => code,
         Err(error) => {
@@ -170,16 +204,16 @@ fn main() -> ExitCode {
 fn run(task: Task) -> Result<ExitCode> {
     let progress = Progress::default();
     match task {
-        Task::Demo(demo) => environment::demo(&demo, &progress),
-        Task::Bench(Bench { of: Some(BenchOf::Fleet(fleet)), .. }) => environment::bench_fleet(&fleet, &progress),
-        Task::Bench(Bench { of: Some(BenchOf::Dcs(dcs)), .. }) => environment::bench_dcs(&dcs, &progress),
-        Task::Bench(options) => environment::bench(&options, &progress),
+        Task::Demo(demo) => demo::run(&demo, &progress),
+        Task::Bench(Bench { of: Some(BenchOf::Fleet(fleet)), .. }) => bench::fleet(&fleet, &progress),
+        Task::Bench(Bench { of: Some(BenchOf::Dcs(dcs)), .. }) => bench::dcs(&dcs, &progress),
+        Task::Bench(options) => bench::cluster(&options, &progress),
         Task::Test(options) => test::run(&options, &progress),
         Task::Gen { check } => generate::run(check, &progress).map(|()| ExitCode::SUCCESS),
         Task::Release(options) => release::run(&options, &progress).map(|()| ExitCode::SUCCESS),
         Task::Image(options) => image::run(&options, &progress).map(|()| ExitCode::SUCCESS),
-        Task::Toolchain(peers) => {
-            let bin = toolchain::ensure(peers.assets.as_deref(), &progress)?;
+        Task::Toolchain(Assets { assets }) => {
+            let bin = toolchain::ensure(assets.as_deref(), toolchain::Needs::NODES, &progress)?;
             println!("{}", bin.display());
             Ok(ExitCode::SUCCESS)
         }

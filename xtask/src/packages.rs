@@ -5,6 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use anyhow::{Result, bail};
@@ -17,15 +18,37 @@ pub const NEEDED: &[(&str, &str, &str)] = &[
     ("git", "git", "the file list of the checkout"),
     ("debootstrap", "debootstrap", "the root file system of guest images"),
     ("ip", "iproute2", "network namespaces, bridge and veth pairs"),
+    ("kill", "procps", "stopping guests"),
     ("nsenter", "util-linux", "entering namespaces"),
     ("mount", "mount", "overlay and bind mounts of guests"),
 ];
+
+/// Number of the first entries of [`NEEDED`], which every command needs. The others are for sandbox guests.
+pub const BUILD_TOOLS: usize = 2;
+
+/// Whether the user has forbidden to install packages.
+static IS_FORBIDDEN: AtomicBool = AtomicBool::new(false);
+
+/// Forbids this process to install packages.
+pub fn forbid_installation() {
+    IS_FORBIDDEN.store(true, Ordering::Relaxed);
+}
+
+/// Returns whether this process can and may install packages.
+pub fn can_install() -> bool {
+    !IS_FORBIDDEN.load(Ordering::Relaxed) && is_root() && is_debian_like()
+}
 
 /// Returns the path of a program, from `PATH` or an `sbin` directory.
 pub fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin", "/usr/local/sbin"].map(PathBuf::from));
     dirs.map(|dir| dir.join(program)).find(|candidate| candidate.is_file())
+}
+
+/// Installs the packages that the build of this project needs, like [`require`].
+pub fn ensure_build_tools(progress: &Progress) -> Result<()> {
+    require(&needed()[..BUILD_TOOLS], progress)
 }
 
 /// Returns the packages of [`NEEDED`] whose program is not installed.
@@ -52,15 +75,15 @@ pub fn ensure(progress: &Progress) -> Result<()> {
     require(&needed(), progress)
 }
 
-/// Installs the packages of missing programs or files, and prints their names. Without root, or on other distributions,
-/// it fails with the command to run.
+/// Installs the packages of missing programs or files, and prints their names. If it cannot, it fails
+/// with the command to run.
 pub fn require(programs: &[(&str, &str)], progress: &Progress) -> Result<()> {
     let packages = missing_of(programs);
     if packages.is_empty() {
         return Ok(());
     }
     let install = install_command(&packages);
-    if !is_root() || !is_debian_like() {
+    if !can_install() {
         bail!("these system packages are missing: {}\nas root on Debian or Ubuntu: {install}", packages.join(", "));
     }
     install_packages(&packages, progress)?;
@@ -73,7 +96,7 @@ pub fn require(programs: &[(&str, &str)], progress: &Progress) -> Result<()> {
 
 /// Installs a program with a package of the same name for a test, which is skipped without it.
 pub fn ensure_for_test(program: &str, progress: &Progress) -> Result<()> {
-    if find(program).is_some() || !is_root() || !is_debian_like() {
+    if find(program).is_some() || !can_install() {
         return Ok(());
     }
     install_packages(&[program], progress)

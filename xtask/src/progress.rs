@@ -2,6 +2,7 @@
 
 use std::{
     io::IsTerminal,
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
@@ -35,7 +36,7 @@ impl Progress {
         } else {
             ProgressBar::hidden()
         };
-        Stage { name, bar, progress: self.clone(), started: Instant::now(), open: true }
+        Stage { name, bar, progress: self.clone(), started: Instant::now(), minutes: AtomicU64::new(0), open: true }
     }
 
     /// Shows a bar that counts up to `total`. It is removed when dropped.
@@ -45,7 +46,7 @@ impl Progress {
         let style = ProgressStyle::with_template("  {prefix:<34} {bar:24.cyan} {pos:>4}/{len:<4} {wide_msg:.dim}");
         bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
         bar.set_prefix(name.clone());
-        Count { name, total, bar, progress: self.clone(), told: Instant::now() }
+        Count { name, total, bar, progress: self.clone(), printed: Instant::now() }
     }
 
     /// Prints a line above the bars.
@@ -64,7 +65,7 @@ impl Progress {
 }
 
 /// Interval at which a count is printed if there is no terminal.
-const TELL: Duration = Duration::from_secs(15);
+const INTERVAL: Duration = Duration::from_secs(15);
 
 /// A bar that counts.
 pub struct Count {
@@ -72,7 +73,7 @@ pub struct Count {
     total: u64,
     bar: ProgressBar,
     progress: Progress,
-    told: Instant,
+    printed: Instant,
 }
 
 impl Count {
@@ -80,8 +81,8 @@ impl Count {
     pub fn set(&mut self, number: u64, detail: &str) {
         self.bar.set_position(number);
         self.bar.set_message(detail.to_owned());
-        if !self.progress.terminal && self.told.elapsed() >= TELL {
-            self.told = Instant::now();
+        if !self.progress.terminal && self.printed.elapsed() >= INTERVAL {
+            self.printed = Instant::now();
             let elapsed = self.bar.elapsed().as_secs();
             self.progress.line(format!("    {elapsed:>5} s  {} {number}/{}  {detail}", self.name, self.total));
         }
@@ -100,13 +101,19 @@ pub struct Stage {
     bar: ProgressBar,
     progress: Progress,
     started: Instant,
+    /// Full minutes at the last activity.
+    minutes: AtomicU64,
     open: bool,
 }
 
 impl Stage {
-    /// Shows the current activity of the stage. Without a terminal, nothing is printed.
+    /// Shows the current activity of the stage. Without a terminal, it is printed once a minute.
     pub fn detail(&self, text: impl Into<String>) {
-        self.bar.set_message(text.into());
+        let (text, elapsed) = (text.into(), self.started.elapsed().as_secs());
+        if !self.progress.terminal && self.minutes.swap(elapsed / 60, Ordering::Relaxed) < elapsed / 60 {
+            self.progress.line(format!("    {elapsed:>5} s  {}: {text}", self.name));
+        }
+        self.bar.set_message(text);
     }
 
     /// Ends the stage successfully and returns its duration.

@@ -94,7 +94,12 @@ impl Provider {
 
     /// Renders the objects that clusterctl installs, with its variables.
     pub fn components(&self, kubectl: &Path) -> Result<String> {
-        let kustomization = paths::workspace().join(self.directory).join("config/clusterctl");
+        self.components_in(&paths::workspace(), kubectl)
+    }
+
+    /// Like [`Self::components`], for another checkout.
+    pub fn components_in(&self, checkout: &Path, kubectl: &Path) -> Result<String> {
+        let kustomization = checkout.join(self.directory).join("config/clusterctl");
         let rendered = command::output(Command::new(kubectl).arg("kustomize").arg(&kustomization))?;
         Ok(quote_variables(&rendered))
     }

@@ -17,7 +17,7 @@ use crate::{
     providers::{PROVIDERS, Provider},
 };
 
-/// Registry in the manifests of this repository. Nobody can own the top-level domain `invalid`.
+/// Registry in the manifests of this repository. The top-level domain `invalid` cannot be registered.
 pub const DEFAULT_REGISTRY: &str = "registry.invalid";
 
 /// Writes the manifests of these providers.

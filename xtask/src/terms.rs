@@ -21,7 +21,7 @@ const AVOIDED: &[(&[&str], &str)] = &[
 /// Phrases that contain an avoided one and are correct.
 const ALLOWED: &[&str] = &["there is no", "there are no", "is no such", "is no longer", "are no longer"];
 
-/// Files that are part of the product.
+/// Files that are checked.
 const FILES: &[&str] = &[
     "*.md",
     "bootstrap-kubeadm",
@@ -32,6 +32,8 @@ const FILES: &[&str] = &[
     "infra-dcs",
     "kubectl-basalt",
     "proto",
+    "xtask",
+    ":!xtask/src/terms.rs",
 ];
 
 /// Reports each line that contains an avoided phrase.

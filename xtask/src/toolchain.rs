@@ -1,7 +1,7 @@
 //! Builds third-party binaries from Go modules: Kubernetes, etcd, core Cluster API, containerd, CoreDNS and
 //! flannel.
 //!
-//! Each directory in `e2e/toolchain/` contains only a `go.mod` and `go.sum`, which pin upstream's modules as Go `tool`
+//! Each directory in `e2e/toolchain/` contains a `go.mod` and `go.sum`, which pin upstream's modules as Go `tool`
 //! dependencies. Binaries are cached by the content of these files and the build settings.
 
 use std::{
@@ -26,9 +26,6 @@ pub struct Module {
     tags: &'static str,
     /// Names of the binaries and their Go packages.
     pub binaries: &'static [(&'static str, &'static str)],
-    /// Binaries of the upstream providers that this project replaces. They are built only for comparison and takeover
-    /// tests.
-    rivals: &'static [(&'static str, &'static str)],
     /// Packages that are removed from the imports of the module's `main.go`.
     omits: &'static [&'static str],
 }
@@ -56,14 +53,13 @@ const KUBERNETES: Module = Module {
         ("kube-scheduler", "k8s.io/kubernetes/cmd/kube-scheduler"),
         ("kube-proxy", "k8s.io/kubernetes/cmd/kube-proxy"),
     ],
-    rivals: &[],
     omits: &[],
 };
 
 /// The previous minor version of Kubernetes, for upgrades of sandbox guests.
 const PREVIOUS_KUBERNETES: Module = Module { folder: "kubernetes-previous", ..KUBERNETES };
 
-/// The modules that every environment needs, in the order of their builds.
+/// The modules of environments, in the order of their builds.
 pub const MODULES: &[Module] = &[
     Module {
         folder: "etcd",
@@ -71,7 +67,6 @@ pub const MODULES: &[Module] = &[
         stamp: Stamp::None,
         tags: "",
         binaries: &[("etcd", "go.etcd.io/etcd/server/v3"), ("etcdctl", "go.etcd.io/etcd/etcdctl/v3")],
-        rivals: &[],
         omits: &[],
     },
     KUBERNETES,
@@ -83,8 +78,6 @@ pub const MODULES: &[Module] = &[
         binaries: &[
             ("capi-manager", "sigs.k8s.io/cluster-api/core"),
             ("clusterctl", "sigs.k8s.io/cluster-api/cmd/clusterctl"),
-        ],
-        rivals: &[
             ("capi-kubeadm-bootstrap-manager", "sigs.k8s.io/cluster-api/bootstrap/kubeadm"),
             ("capi-kubeadm-control-plane-manager", "sigs.k8s.io/cluster-api/controlplane/kubeadm"),
         ],
@@ -100,7 +93,6 @@ pub const MODULES: &[Module] = &[
             ("containerd-shim-runc-v2", "github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2"),
             ("ctr", "github.com/containerd/containerd/v2/cmd/ctr"),
         ],
-        rivals: &[],
         omits: &[],
     },
     Module {
@@ -108,8 +100,7 @@ pub const MODULES: &[Module] = &[
         versioned_by: "github.com/coredns/coredns",
         stamp: Stamp::None,
         tags: "",
-        binaries: &[("coredns", "github.com/coredns/coredns")],
-        rivals: &[],
+        binaries: &[("coredns", ".")],
         omits: &[],
     },
     Module {
@@ -118,7 +109,6 @@ pub const MODULES: &[Module] = &[
         stamp: Stamp::Variable("github.com/flannel-io/flannel/pkg/version.Version"),
         tags: "",
         binaries: &[("flanneld", "github.com/flannel-io/flannel")],
-        rivals: &[],
         // The templates use VXLAN. These backends need cgo, and the SDK of a cloud that not every module proxy serves.
         omits: &["pkg/backend/udp", "pkg/backend/tencentvpc"],
     },
@@ -131,7 +121,6 @@ const IGNITION: Module = Module {
     stamp: Stamp::None,
     tags: "",
     binaries: &[],
-    rivals: &[],
     omits: &[],
 };
 
@@ -142,6 +131,42 @@ const FLUX: Module = Module {
     binaries: &[("kustomize-controller", "github.com/fluxcd/kustomize-controller")],
     ..IGNITION
 };
+
+/// Binaries of a management cluster.
+const MANAGEMENT: &[&str] =
+    &["etcd", "kubectl", "kube-apiserver", "kube-controller-manager", "capi-manager", "clusterctl"];
+/// Prefix of the binaries of upstream's kubeadm providers.
+const UPSTREAM: &str = "capi-kubeadm-";
+
+/// The binaries that a command needs in addition to those of a management cluster.
+#[derive(Clone, Copy, Default)]
+pub struct Needs {
+    /// Those of real nodes.
+    pub nodes: bool,
+    /// Upstream's kubeadm providers, for comparisons and takeovers.
+    pub upstream: bool,
+}
+
+impl Needs {
+    /// Needs of sandbox and QEMU guests.
+    pub const NODES: Self = Self { nodes: true, upstream: false };
+
+    fn binaries(self) -> impl Iterator<Item = (&'static Module, &'static str, &'static str)> {
+        let all =
+            MODULES.iter().flat_map(|module| module.binaries.iter().map(move |&(name, path)| (module, name, path)));
+        all.filter(
+            move |(_, name, _)| {
+                if name.starts_with(UPSTREAM) { self.upstream } else { self.nodes || MANAGEMENT.contains(name) }
+            },
+        )
+    }
+
+    /// Returns the binaries that are not in the cache.
+    pub fn missing(self) -> Vec<&'static str> {
+        let is_cached = |module: &Module, name: &str| module.cache_dir().is_ok_and(|dir| dir.join(name).is_file());
+        self.binaries().filter(|(module, name, _)| !is_cached(module, name)).map(|(_, name, _)| name).collect()
+    }
+}
 
 /// Environment variable with a directory that contains `etcd`, `kube-apiserver` and `kubectl`.
 pub const USER_ASSETS: &str = "KUBEBUILDER_ASSETS";
@@ -193,6 +218,7 @@ impl Module {
         for file in ["go.mod", "go.sum"] {
             digest.update(fs::read(self.source().join(file))?);
         }
+        digest.update(fs::read(self.source().join("main.go")).unwrap_or_default());
         digest.update(self.ldflags()?);
         digest.update(self.tags);
         digest.update(self.omits.concat());
@@ -220,7 +246,7 @@ impl Module {
             .env("CGO_ENABLED", "0")
             .env("GOTOOLCHAIN", "local")
             .env("GOFLAGS", "-buildvcs=false")
-            .args(["build", "-mod=readonly", "-trimpath", "-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
+            .args(["build", "-v", "-mod=readonly", "-trimpath", "-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
             .arg(&part);
         build.arg(if self.omits.is_empty() { package.into() } else { self.write_main(into)? });
         command::run(&mut build, &stage).with_context(|| format!("building {binary} from {}", self.folder))?;
@@ -256,12 +282,6 @@ fn module(folder: &str) -> Result<&'static Module> {
     module.with_context(|| format!("{folder} is not pinned under e2e/toolchain"))
 }
 
-/// Builds the missing binaries, and returns a directory with links to all of them. If `assets` or `KUBEBUILDER_ASSETS`
-/// is set, `etcd`, `kube-apiserver` and `kubectl` are taken from there.
-pub fn ensure(assets: Option<&Path>, progress: &Progress) -> Result<PathBuf> {
-    ensure_all(assets, |module| module.binaries.to_vec(), progress)
-}
-
 /// Returns the path of `ignition-validate`. Builds it if it is not in the cache.
 pub fn ignition_validate(progress: &Progress) -> Result<PathBuf> {
     IGNITION.cached("ignition-validate", "github.com/coreos/ignition/v2/validate", progress)
@@ -293,29 +313,19 @@ pub fn program(folder: &str, name: &str, progress: &Progress) -> Result<PathBuf>
     module.cached(binary, package, progress)
 }
 
-/// Like [`ensure`], and includes upstream's kubeadm providers.
-pub fn ensure_with_rivals(assets: Option<&Path>, progress: &Progress) -> Result<PathBuf> {
-    ensure_all(assets, |module| [module.binaries, module.rivals].concat(), progress)
-}
-
-fn ensure_all(
-    assets: Option<&Path>,
-    wanted: impl Fn(&Module) -> Vec<(&'static str, &'static str)>,
-    progress: &Progress,
-) -> Result<PathBuf> {
+/// Builds the missing binaries, and returns a directory with links to all of them. If `assets` or `KUBEBUILDER_ASSETS`
+/// is set, `etcd`, `kube-apiserver` and `kubectl` are taken from there.
+pub fn ensure(assets: Option<&Path>, needs: Needs, progress: &Progress) -> Result<PathBuf> {
     let assets = assets.map(Path::to_path_buf).or_else(|| env::var_os(USER_ASSETS).map(PathBuf::from));
     if let Some(dir) = &assets
         && !dir.join("kube-apiserver").is_file()
     {
-        bail!("{} holds no kube-apiserver; unset {USER_ASSETS} or name a folder that does", dir.display());
+        bail!("{} does not contain kube-apiserver; unset {USER_ASSETS} or name another directory", dir.display());
     }
     let mut chosen = Vec::new();
-    for module in MODULES {
-        for (binary, package) in wanted(module) {
-            let users = assets.as_ref().map(|dir| dir.join(binary)).filter(|path| path.is_file());
-            let path = users.map_or_else(|| module.cached(binary, package, progress), Ok)?;
-            chosen.push((binary, path));
-        }
+    for (module, binary, package) in needs.binaries() {
+        let users = assets.as_ref().map(|dir| dir.join(binary)).filter(|path| path.is_file());
+        chosen.push((binary, users.map_or_else(|| module.cached(binary, package, progress), Ok)?));
     }
     link(&chosen)
 }

@@ -1,23 +1,25 @@
 //! A bounded cache for results of requests.
 
-use std::{borrow::Borrow, collections::HashMap, hash::Hash};
+use std::{borrow::Borrow, hash::Hash};
 
+use lru::LruCache;
 use parking_lot::Mutex;
 
 /// Size of a cache with one entry per object. It is larger than the number of objects that one process can manage.
 pub const MAX_OBJECTS: usize = 1 << 16;
 
-/// A map with a maximum size. When it is full, all entries are dropped. So entries must be safe to lose at any time, as
-/// in a restart: each costs one more request.
+/// A map with a maximum size. When it is full, the entry that was used least recently is dropped. So entries must be safe
+/// to lose at any time, as in a restart: each costs one more request.
 pub struct BoundedCache<K, V = ()> {
     capacity: usize,
-    entries: Mutex<HashMap<K, V>>,
+    /// It has no capacity of its own, which it would allocate at once.
+    entries: Mutex<LruCache<K, V>>,
 }
 
 impl<K: Eq + Hash, V: Clone> BoundedCache<K, V> {
     /// Creates a cache of at most `capacity` entries.
     pub fn new(capacity: usize) -> Self {
-        Self { capacity, entries: Mutex::default() }
+        Self { capacity, entries: Mutex::new(LruCache::unbounded()) }
     }
 
     /// Returns the value of a key.
@@ -31,11 +33,10 @@ impl<K: Eq + Hash, V: Clone> BoundedCache<K, V> {
     /// Adds or replaces an entry.
     pub fn insert(&self, key: K, value: V) {
         let mut entries = self.entries.lock();
-        if entries.len() >= self.capacity && !entries.contains_key(&key) {
-            entries.clear();
-            tracing::debug!(most = self.capacity, "The cache is full: removing all entries.");
+        entries.put(key, value);
+        if entries.len() > self.capacity {
+            entries.pop_lru();
         }
-        entries.insert(key, value);
     }
 
     /// Removes an entry.
@@ -43,7 +44,7 @@ impl<K: Eq + Hash, V: Clone> BoundedCache<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.entries.lock().remove(key);
+        self.entries.lock().pop(key);
     }
 }
 
@@ -52,14 +53,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drops_all_entries_when_full() {
+    fn drops_the_least_recently_used_entry_when_full() {
         let cache = BoundedCache::new(2);
         cache.insert("a", 1);
         cache.insert("b", 2);
         cache.insert("b", 3);
-        assert_eq!((cache.get("a"), cache.get("b")), (Some(1), Some(3)), "an update needs no free capacity");
+        assert_eq!((cache.get("b"), cache.get("a")), (Some(3), Some(1)), "an update needs no free capacity");
         cache.insert("c", 4);
-        assert_eq!((cache.get("a"), cache.get("b"), cache.get("c")), (None, None, Some(4)));
+        assert_eq!((cache.get("a"), cache.get("b"), cache.get("c")), (Some(1), None, Some(4)));
         cache.remove("c");
         assert_eq!(cache.get("c"), None);
     }

@@ -8,8 +8,11 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::{Deserialize, Serialize};
 
-use super::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine};
-use crate::{etcd::Minor, workload::EtcdState};
+use crate::{
+    api::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
+    etcd::Minor,
+    workload::EtcdState,
+};
 
 /// Everything that a decision about one control plane may depend on.
 #[derive(Clone, Debug)]

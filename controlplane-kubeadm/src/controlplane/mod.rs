@@ -2,20 +2,14 @@
 //! selects the next step (`decide`, pure functions over `facts`), executes it and writes the status (`act`).
 
 mod act;
-mod aggregate;
 mod decide;
 mod desired_state;
-mod events;
 mod facts;
 mod health;
-mod metadata_poller;
-pub mod names;
 mod objects;
 mod observe;
-mod report;
 mod requeue;
 mod status;
-mod status_delay;
 mod watches;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -34,7 +28,7 @@ use manager::{
 };
 use parking_lot::Mutex;
 
-pub use self::{act::EFFECTS, events::EVENTS, watches::register};
+pub use self::{act::EFFECTS, status::events::EVENTS, watches::register};
 use self::{
     act::{
         Actor,
@@ -42,13 +36,15 @@ use self::{
     },
     decide::{Step, delete::DeletionStep},
     facts::MachineFact,
-    names::FINALIZER,
     observe::{Caches, ClusterReadiness, ManagementState},
-    report::ReconcileReport,
     requeue::{DELETION_POLL, REQUEUE_AFTER_STEP},
+    status::{events, report::ReconcileReport},
 };
 use crate::{
-    api::v1beta2::KubeadmControlPlane, etcd::EtcdTimeouts, external_objects::ExternalObjects, workload::WorkloadWatcher,
+    api::{names::FINALIZER, v1beta2::KubeadmControlPlane},
+    etcd::EtcdTimeouts,
+    external_objects::ExternalObjects,
+    workload::WorkloadWatcher,
 };
 
 /// Settings from command line flags.

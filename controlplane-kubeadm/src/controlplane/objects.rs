@@ -15,10 +15,8 @@ use kubeadm::api::{
 };
 use serde_json::{Value, json};
 
-use super::{
-    desired_state::DesiredState,
-    names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
-};
+use super::desired_state::DesiredState;
+use crate::api::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine};
 
 /// Maximum length of a label value.
 const LABEL_LIMIT: usize = 63;
@@ -303,7 +301,7 @@ impl DesiredState {
     /// Returns an owner reference to this control plane, not as the controller.
     pub fn owner_reference(&self) -> OwnerReference {
         OwnerReference {
-            api_version: super::names::API_VERSION.to_owned(),
+            api_version: crate::api::names::API_VERSION.to_owned(),
             kind: "KubeadmControlPlane".to_owned(),
             name: self.name.clone(),
             uid: self.uid.clone(),

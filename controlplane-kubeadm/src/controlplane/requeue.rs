@@ -10,7 +10,7 @@ use super::{
     ControlPlaneReconciler,
     facts::Facts,
     observe::{ManagementState, WorkloadInspection, may_be_initialized},
-    report::ReconcileReport,
+    status::report::ReconcileReport,
 };
 
 /// Delay of the next reconcile after a step whose result triggers no watch event.

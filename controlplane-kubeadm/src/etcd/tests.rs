@@ -1,4 +1,4 @@
-//! Tests against a real etcd. They run if `BASALT_TOOLCHAIN_BIN` is the directory of its binary.
+//! Tests against a real etcd. `BASALT_TOOLCHAIN_BIN` is the directory of its binary.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -50,18 +50,15 @@ fn free_port() -> u16 {
 }
 
 impl EtcdFixture {
-    fn new() -> Option<Self> {
-        let etcd = PathBuf::from(std::env::var_os("BASALT_TOOLCHAIN_BIN")?).join("etcd");
-        if !etcd.exists() {
-            return None;
-        }
+    fn new() -> Self {
+        let etcd = PathBuf::from(std::env::var_os("BASALT_TOOLCHAIN_BIN").expect("BASALT_TOOLCHAIN_BIN")).join("etcd");
         let ca = Purpose::EtcdCa.generate(EncryptionAlgorithm::EcdsaP256, None, Timestamp::now()).unwrap();
         let client = issue(&ca, "cluster-api.x-k8s.io", &[], false);
         let tls =
             client_config(ca.certificate.as_bytes(), client.certificate.as_bytes(), client.key.as_bytes()).unwrap();
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("ca.crt"), &ca.certificate).unwrap();
-        Some(Self { etcd, folder, ca, tls })
+        Self { etcd, folder, ca, tls }
     }
 
     /// Starts a member. `others` are the existing members, as `name=peer URL`.
@@ -131,11 +128,9 @@ impl EtcdFixture {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd; the api tier runs it"]
 async fn reads_members_and_transfers_leadership_of_a_real_etcd() {
-    let Some(site) = EtcdFixture::new() else {
-        eprintln!("skipped: BASALT_TOOLCHAIN_BIN names no folder with etcd");
-        return;
-    };
+    let site = EtcdFixture::new();
     let first = site.start("n1", free_port(), &[]);
     let (mut client, view) = site.view(&first, "n1", |view| view.leader != 0).await;
     assert!(view.is_leader("n1") && !view.members[0].learner && view.members[0].alarms.is_empty());
@@ -190,13 +185,11 @@ async fn reads_members_and_transfers_leadership_of_a_real_etcd() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd; the api tier runs it"]
 async fn refuses_a_server_certificate_of_another_ca() {
-    let Some(site) = EtcdFixture::new() else {
-        eprintln!("skipped: BASALT_TOOLCHAIN_BIN names no folder with etcd");
-        return;
-    };
+    let site = EtcdFixture::new();
     let node = site.start("n1", free_port(), &[]);
     let _ = site.view(&node, "n1", |view| view.leader != 0).await;
-    let stranger = EtcdFixture::new().unwrap();
+    let stranger = EtcdFixture::new();
     assert!(matches!(stranger.connect(node.client, "n1").await, Err(Error::Connect { .. })));
 }

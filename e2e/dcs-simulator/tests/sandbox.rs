@@ -1,5 +1,5 @@
 //! Tests of sandboxes. They require root, a suitable kernel (`basalt-dcs-simulator probe`), and a guest image in the
-//! directory `BASALT_IMAGE_DIR`. Otherwise they are skipped.
+//! directory `BASALT_IMAGE_DIR`. The tier `node` runs them.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod medium;
@@ -15,7 +15,7 @@ use std::{
 
 use dcs_simulator::guest::{
     image::ImageDir,
-    sandbox::{SandboxConfig, SandboxGuests, clean, probe},
+    sandbox::{SandboxConfig, SandboxGuests, clean},
 };
 use guest_platform::{GuestDisk, GuestEvent, GuestNic, GuestPlatform, GuestSpec, PowerOff, StopReason};
 use serde_json::json;
@@ -23,7 +23,8 @@ use tokio::sync::mpsc;
 
 const INSIDE: &str = "BASALT_SANDBOX_TEST_INSIDE";
 const MAC: &str = "28:6e:d4:00:00:01";
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// Long enough for an emulated host.
+const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Formats the data disk at the first boot, and counts the boots on both disks.
 const BOOT_SCRIPT: &str = "#!/bin/sh
@@ -202,21 +203,14 @@ async fn clean_removes_running_vm(data: &Path, image: &Path) {
 
 /// Runs all tests in one network namespace, in which this program starts itself again.
 #[test]
+#[ignore = "needs root and a guest image; the node tier runs it"]
 fn sandbox_guests() {
-    let Some(image) = std::env::var_os("BASALT_IMAGE_DIR").map(PathBuf::from) else {
-        eprintln!("SKIPPED: BASALT_IMAGE_DIR is not set");
-        return;
-    };
-    let problems = probe::problems(false);
-    if !problems.is_empty() {
-        eprintln!("SKIPPED: sandboxes cannot run on this host: {}", problems.join("; "));
-        return;
-    }
+    let image = PathBuf::from(std::env::var_os("BASALT_IMAGE_DIR").expect("BASALT_IMAGE_DIR"));
     if std::env::var_os(INSIDE).is_none() {
         let status = Command::new("unshare")
             .args(["--net", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"])
             .arg(std::env::current_exe().unwrap())
-            .args(["--exact", "sandbox_guests", "--nocapture"])
+            .args(["--ignored", "--exact", "sandbox_guests", "--nocapture"])
             .env(INSIDE, "1")
             .status()
             .unwrap();

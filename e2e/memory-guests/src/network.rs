@@ -48,11 +48,29 @@ impl Profile {
     }
 }
 
+/// How an image names its NICs.
+#[derive(Clone, Copy)]
+pub enum Naming {
+    /// `ens3`, `ens4`, …
+    Predictable,
+    /// `eth0`, `eth1`, …
+    Kernel,
+}
+
+impl Naming {
+    /// Returns the naming of a VM template by its name.
+    pub fn of(image: &str) -> Self {
+        if image.ends_with("-eth0") { Self::Kernel } else { Self::Predictable }
+    }
+}
+
 impl Network {
-    /// Configures the NICs of a VM, which have predictable names. Each profile needs a NIC of its own, and gateways need
-    /// an order.
-    pub fn new(nics: &[GuestNic], profiles: Vec<Profile>) -> Result<Self, String> {
-        let name = |nic: &GuestNic| format!("ens{}", nic.index + 3);
+    /// Configures the NICs of a VM. Each profile needs a NIC of its own, and gateways need an order.
+    pub fn new(nics: &[GuestNic], naming: Naming, profiles: Vec<Profile>) -> Result<Self, String> {
+        let name = |nic: &GuestNic| match naming {
+            Naming::Predictable => format!("ens{}", nic.index + 3),
+            Naming::Kernel => format!("eth{}", nic.index),
+        };
         let mut configured: Vec<Nic> = Vec::new();
         for profile in profiles {
             let fits = |nic: &&GuestNic| {

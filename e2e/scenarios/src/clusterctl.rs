@@ -81,6 +81,23 @@ impl Clusterctl {
         self.install(management, &["upgrade", "apply"], kubeadm).await
     }
 
+    /// Installs all three providers again.
+    pub async fn upgrade_all(&self, management: &Management) -> Result<()> {
+        let [.., dcs] = &PROVIDERS;
+        let dcs = format!("--infrastructure=dcs:{}", dcs.version()?);
+        self.install(management, &["upgrade", "apply", &dcs], Managers::Basalt).await
+    }
+
+    /// Replaces the objects of the providers in the repository with those of a checkout.
+    pub fn use_manifests_of(&self, checkout: &Path) -> Result<()> {
+        for provider in &PROVIDERS {
+            let release = self.dir.join("repository").join(provider.label).join(provider.version()?);
+            let components = provider.components_in(checkout, &self.toolchain.join("kubectl"))?;
+            fs::write(release.join(provider.components), components)?;
+        }
+        Ok(())
+    }
+
     async fn install(&self, management: &Management, arguments: &[&str], kubeadm: Managers) -> Result<()> {
         let version = self.version(kubeadm);
         let mut clusterctl = self.command(management, arguments);

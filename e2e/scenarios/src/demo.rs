@@ -1,5 +1,7 @@
 //! `cargo xtask demo`: creates a cluster and shows it.
 
+use std::path::Path;
+
 use anyhow::{Result, bail};
 use clap::Args;
 use xtask::{progress::Progress, toolchain};
@@ -7,6 +9,8 @@ use xtask::{progress::Progress, toolchain};
 use crate::{
     cluster::{BootFormat, Replicas, Shape},
     environment::{Environment, Inputs, Setup},
+    flavor::{self, Flavor},
+    management::add_ons,
     network::{Guests, Network},
     scenarios::{mirror::Mirror, qemu, steps, workload},
     site, tree, vm_template,
@@ -20,6 +24,9 @@ pub struct Options {
     /// Boot configuration that the bootstrap provider writes
     #[arg(long, value_enum, default_value = "ignition")]
     pub boot: BootFormat,
+    /// Flavor of the templates to use instead of the published manifests
+    #[arg(long, value_enum)]
+    pub flavor: Option<Flavor>,
     /// Kubernetes version of the cluster [default: the pinned version]
     #[arg(long)]
     pub kubernetes_version: Option<String>,
@@ -47,6 +54,9 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
         bail!("--kubernetes-version {version}: the guest images contain {pinned}; only a suffix may be added");
     }
     let Replicas { control_plane, workers } = options.replicas;
+    if options.flavor.is_some() && (workers > 2 || control_plane > 3) {
+        bail!("--flavor: the pools of the demo have addresses for 3 control plane machines and 2 workers");
+    }
     let network = Network::new(options.guests)?;
     let shape = Shape { control_plane, workers, boot: options.boot, ..Shape::new("demo", version, network) };
     // Memory guests boot so quickly that they would only wait for the site.
@@ -72,6 +82,9 @@ async fn show(environment: &mut Environment, shape: &Shape, options: &Options, p
         let mirror = Mirror::start(shape.network).await?;
         steps::apply_as_user(environment, &qemu::render(environment, shape, &mirror, &template).await?).await?;
         (steps::available_within(environment, shape, qemu::TIMEOUT, progress).await?, Some(mirror))
+    } else if let Some(flavor) = options.flavor {
+        steps::apply_as_user(environment, &flavor::render(environment, shape, flavor, &[]).await?).await?;
+        (steps::available(environment, shape, progress).await?, None)
     } else {
         (steps::create(environment, shape, progress).await?, None)
     };
@@ -89,18 +102,31 @@ async fn show(environment: &mut Environment, shape: &Shape, options: &Options, p
         took.as_secs_f64()
     );
     if options.keep {
-        let kubectl = environment.toolchain.join("kubectl").display().to_string();
-        let (kubectl, user) = match shape.network.guests {
-            Guests::Sandbox | Guests::Qemu => (format!("nsenter --net=/run/netns/basalt-demo {kubectl}"), ", as root"),
-            Guests::Memory => (kubectl, ""),
-        };
-        println!("\nEverything runs until Ctrl-C. In another terminal{user}:");
-        println!("  {kubectl} --kubeconfig {} get nodes", kubeconfig.display());
-        println!("  {kubectl} --kubeconfig {} get clusters,machines -A", environment.management.kubeconfig.display());
+        add_ons::issue_certificates(&environment.management).await?;
+        add_ons::report_managers(&environment.management).await?;
+        print_commands(environment, shape, options, &kubeconfig);
         if shape.network.guests == Guests::Memory {
-            println!("The site's machines, tasks and faults: {}", environment.site.page());
+            println!("\nThe site's machines, tasks and faults: {}", environment.site.page());
         }
         std::future::pending::<()>().await;
     }
     Ok(())
+}
+
+/// Prints commands to try while the cluster runs.
+fn print_commands(environment: &Environment, shape: &Shape, options: &Options, kubeconfig: &Path) {
+    println!("\nEverything runs until Ctrl-C. In another terminal:\n");
+    if shape.network.guests != Guests::Memory {
+        println!("  sudo nsenter --net=/run/netns/basalt-demo");
+    }
+    let (tools, own) = (environment.toolchain.display(), environment.inputs.binaries.display());
+    println!("  export PATH={tools}:{own}:$PATH KUBECONFIG={}", environment.management.kubeconfig.display());
+    println!("  kubectl config set-context --current --namespace {}\n", shape.namespace);
+    println!("  kubectl basalt describe cluster demo");
+    println!("  kubectl basalt doctor");
+    println!("  kubectl --kubeconfig {} get nodes", kubeconfig.display());
+    if options.flavor != Some(Flavor::Topology) {
+        println!("  kubectl scale machinedeployment --all --replicas {}", shape.workers + 1);
+    }
+    println!("  kubectl basalt why");
 }

@@ -17,6 +17,7 @@ use xtask::{
     fleet::{Managers, name},
     paths,
     progress::Progress,
+    released,
 };
 
 use crate::{
@@ -62,6 +63,8 @@ pub struct Setup {
     pub real_time: bool,
     /// Further arguments of core Cluster API.
     pub core_arguments: Vec<String>,
+    /// Whether the providers are those of the last release.
+    pub is_released: bool,
     /// Site of another environment to use instead of a new one.
     pub site: Option<Site>,
 }
@@ -122,12 +125,17 @@ impl Environment {
             Some(site) => site.share(),
             None => Site::start(&network, inputs, &dir, setup).await?,
         };
+        let binaries = if setup.is_released { released::binaries()? } else { inputs.binaries.clone() };
+        let inputs = &Inputs { binaries, ..inputs.clone() };
         let crash_points = CrashPoints::create(dir.join("crash-points"))?;
         let adapter = site.start_adapter(inputs, &dir, &crash_points)?;
         stage.done(network.endpoint());
 
         let stage = progress.stage("providers");
         let clusterctl = Clusterctl::create(&inputs.toolchain, dir.join("releases"))?;
+        if setup.is_released {
+            clusterctl.use_manifests_of(&released::source()?)?;
+        }
         clusterctl.init(&management, setup.kubeadm).await?;
         let mut environment = Self {
             management,
@@ -155,8 +163,13 @@ impl Environment {
 
     /// Starts another management cluster for the same site.
     pub async fn start_another(&self, name: &str, kubeadm: Managers, progress: &Progress) -> Result<Self> {
+        self.start_another_with(name, Setup { kubeadm, ..Setup::default() }, progress).await
+    }
+
+    /// [`Self::start_another`] with other options.
+    pub async fn start_another_with(&self, name: &str, setup: Setup, progress: &Progress) -> Result<Self> {
         let name = format!("{}-{name}", self.dir.file_name().unwrap_or_default().display());
-        let setup = Setup { kubeadm, site: Some(self.site.share()), ..Setup::default() };
+        let setup = Setup { site: Some(self.site.share()), ..setup };
         Self::start(&name, Network::new(self.network.guests)?, &self.inputs, &setup, progress).await
     }
 
@@ -229,22 +242,42 @@ impl Environment {
     /// Replaces the kubeadm providers with `clusterctl upgrade apply`.
     pub async fn replace_kubeadm(&mut self, kubeadm: Managers, progress: &Progress) -> Result<()> {
         let stage = progress.stage("replacing the kubeadm providers");
-        let is_replaced = |installed: &Installed| [BOOTSTRAP, CONTROL_PLANE].contains(&installed.provider());
-        for (_, process) in self.managers.iter_mut().filter(|(installed, _)| is_replaced(installed)) {
-            process.stop().await;
+        for provider in [BOOTSTRAP, CONTROL_PLANE] {
+            self.stop_manager(provider).await;
         }
         self.clusterctl.upgrade(&self.management, kubeadm).await?;
+        self.restart_managers(&[BOOTSTRAP, CONTROL_PLANE]).await?;
+        stage.done(name(kubeadm));
+        Ok(())
+    }
+
+    /// Upgrades the providers of the last release to these binaries with `clusterctl upgrade apply`.
+    pub async fn upgrade_providers(&mut self, inputs: &Inputs, progress: &Progress) -> Result<()> {
+        let stage = progress.stage("upgrading the providers");
+        for provider in [BOOTSTRAP, CONTROL_PLANE, DCS] {
+            self.stop_manager(provider).await;
+        }
+        self.adapter.stop().await;
+        self.inputs = inputs.clone();
+        self.clusterctl.use_manifests_of(&paths::workspace())?;
+        self.clusterctl.upgrade_all(&self.management).await?;
+        self.adapter = self.site.start_adapter(inputs, &self.dir, &self.crash_points)?;
+        self.restart_managers(&[BOOTSTRAP, CONTROL_PLANE, DCS]).await?;
+        stage.done("");
+        Ok(())
+    }
+
+    /// Starts stopped managers as their Deployments describe them now.
+    async fn restart_managers(&mut self, providers: &[Provider]) -> Result<()> {
         for index in 0..self.managers.len() {
             let provider = self.managers[index].0.provider();
-            if is_replaced(&self.managers[index].0) {
-                let installed = self.launcher().manager(provider, Vec::new()).await?;
+            if providers.contains(&provider) {
+                let installed = self.launcher().manager(provider, self.arguments(provider, &Setup::default())).await?;
                 let process = installed.start()?;
                 self.managers[index] = (installed, process);
             }
         }
-        self.wait_ready().await?;
-        stage.done(name(kubeadm));
-        Ok(())
+        self.wait_ready().await
     }
 
     /// Stops the manager of a provider.

@@ -16,7 +16,7 @@ use crate::{
 pub const DATA_PATH: &str = "/var/data";
 
 /// A value of clusterctl's `--flavor`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Flavor {
     /// No flavor.
     Default,

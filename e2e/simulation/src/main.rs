@@ -113,7 +113,7 @@ fn run_all(options: &RunOptions) -> bool {
     let is_over = || end.is_some_and(|end| Instant::now() >= end);
     let is_selected =
         |scenario: &&Scenario| options.filter.as_ref().is_none_or(|text| scenario.name.contains(text.as_str()));
-    let (mut passed, mut failed) = (0, 0);
+    let (mut passed, mut failed, mut all_worlds) = (0, 0, 0);
     for scenario in scenarios::ALL.iter().filter(is_selected) {
         let start = Instant::now();
         let worlds = options.seeds.unwrap_or(scenario.worlds).saturating_mul(options.times);
@@ -131,9 +131,10 @@ fn run_all(options: &RunOptions) -> bool {
         for run in &failures {
             report(scenario, run);
         }
-        passed += count;
-        failed += failures.len();
+        all_worlds += count;
+        *(if failures.is_empty() { &mut passed } else { &mut failed }) += 1;
     }
+    println!("worlds: {all_worlds}");
     println!("simulation: {passed} passed, {failed} failed, 0 skipped");
     // A filter for other tiers can select no scenario.
     failed == 0

@@ -2,7 +2,9 @@
 //! (`vrm`). All its state is a cache: it may be restarted at any time.
 
 pub mod check;
+pub mod cli;
 pub mod datastore_ranking;
+pub mod error;
 pub mod fault;
 pub mod import;
 mod inventory;
@@ -12,7 +14,7 @@ pub mod orphans;
 mod output;
 pub mod profile;
 pub mod secret;
-pub mod server;
+mod server;
 pub mod service;
 pub mod session;
 pub mod task_tracker;

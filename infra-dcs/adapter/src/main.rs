@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use dcs_adapter::server::{self, Cli};
+use dcs_adapter::cli::{self, Cli};
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match server::run(Cli::parse()).await {
+    match cli::run(Cli::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");

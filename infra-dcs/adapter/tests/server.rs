@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use clap::Parser;
-use dcs_adapter::server::{self, Cli};
+use dcs_adapter::cli::{self, Cli};
 use dcs_proto::v1::{GetSiteRequest, machine_service_client::MachineServiceClient};
 use tonic::{Request, transport::Endpoint};
 use tonic_reflection::pb::v1::{
@@ -16,8 +16,8 @@ fn command(words: &[&str], socket: &Path) -> Cli {
     Cli::parse_from(["basalt-dcs-adapter"].iter().chain(words).copied().chain([socket.as_str()]))
 }
 
-async fn probe(socket: &Path) -> Result<(), server::Error> {
-    server::run(command(&["probe"], socket)).await
+async fn probe(socket: &Path) -> Result<(), dcs_adapter::error::Error> {
+    cli::run(command(&["probe"], socket)).await
 }
 
 #[tokio::test]
@@ -25,7 +25,7 @@ async fn serves_health_and_reflection_without_sessions() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("run/machine.sock");
     assert!(probe(&socket).await.is_err(), "the server has not started");
-    let serving = tokio::spawn(server::run(command(&["serve", "--reflection"], &socket)));
+    let serving = tokio::spawn(cli::run(command(&["serve", "--reflection"], &socket)));
     let ready = async {
         while probe(&socket).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -12,9 +12,12 @@ use manager::{Informer, Manager, ObjectKey};
 
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation},
-    disks,
-    machine::{self, MachineRecord},
-    remediation::{self, RestartRequest},
+    records::{
+        disks,
+        machine::{MachineRecord, is_queued},
+        nics::nics,
+        restart::{RestartRequest, restart_request},
+    },
 };
 
 /// Index of `DCSMachine`s by pool; values are `namespace/name` of the pool.
@@ -72,10 +75,10 @@ impl Caches {
                 let task = MachineRecord::from_machine(machine).ok().and_then(|record| record.task);
                 task.map(|task| task.id).into_iter().collect()
             })
-            .index(BY_ADDRESS, |machine| machine::nics(machine).into_iter().map(|nic| nic.address).collect())
-            .index(BY_QUEUE, |machine| machine::is_queued(machine).then(|| BY_QUEUE.to_owned()).into_iter().collect());
+            .index(BY_ADDRESS, |machine| nics(machine).into_iter().map(|nic| nic.address).collect())
+            .index(BY_QUEUE, |machine| is_queued(machine).then(|| BY_QUEUE.to_owned()).into_iter().collect());
         let pools = Informer::default().index(BY_TASK, |pool| {
-            let disks = disks::record::from_pool(pool).unwrap_or_default();
+            let disks = disks::from_pool(pool).unwrap_or_default();
             disks.into_values().filter_map(|record| record.task).map(|task| task.id).collect()
         });
         Self {
@@ -136,7 +139,7 @@ impl Caches {
     /// Returns the last request to restart the VM of a Machine.
     pub fn restart_request(&self, owner: &Machine) -> Option<RestartRequest> {
         let remediation = self.remediations.get(&ObjectKey::of(owner))?;
-        remediation::restart_request(&remediation).ok().flatten()
+        restart_request(&remediation).ok().flatten()
     }
 
     /// Returns the Cluster of a `DCSCluster`, also before core Cluster API has made it the owner.

@@ -2,28 +2,18 @@
 //!
 //! This crate has the API and the controllers. It calls the sites through the machine service of the adapter, and is
 //! independent of the API of DCS.
+//!
+//! Each module uses only those before it: [`api`], [`records`], [`site`], [`guest`], [`caches`], [`controllers`],
+//! [`webhooks`], [`metrics`], [`takeover`].
 
 pub mod api;
 pub mod caches;
-pub mod cluster;
-pub mod credentials;
-pub mod decision;
-pub mod disks;
-pub mod encryption;
+pub mod controllers;
 pub mod guest;
-pub mod ip_claims;
-pub mod machine;
-mod management;
 pub mod metrics;
-mod owners;
-pub mod pool;
-mod record;
-pub mod remediation;
-pub mod requests;
-pub mod secrets;
+pub mod records;
 pub mod site;
 pub mod takeover;
-pub mod template;
 pub mod webhooks;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -32,9 +22,20 @@ use clap::{Parser, Subcommand};
 use manager::{Manager, ObjectKey, ProviderIdentity, cli::ManagerArgs};
 
 use crate::{
-    caches::Caches, cluster::ClusterReconciler, disks::DiskReconciler, machine::MachineReconciler,
-    management::ManagementCluster, pool::PoolReconciler, remediation::RemediationReconciler, secrets::SecretReconciler,
-    site::Sites, takeover::TakeoverError, template::TemplateReconciler,
+    caches::Caches,
+    controllers::{
+        Defaults,
+        cluster::{self, ClusterReconciler},
+        disks::{self, DiskReconciler},
+        machine::{self, MachineReconciler},
+        management::ManagementCluster,
+        pool::{self, PoolReconciler},
+        remediation::{self, RemediationReconciler},
+        secrets::{self, SecretReconciler},
+        template::{self, TemplateReconciler},
+    },
+    site::Sites,
+    takeover::TakeoverError,
 };
 
 /// Cluster API infrastructure provider for Huawei DCS. Runs Kubernetes nodes as virtual machines.
@@ -101,15 +102,6 @@ pub struct Concurrency {
     pub machines: usize,
     /// Clusters; the same number applies to pools and templates.
     pub clusters: usize,
-}
-
-/// Defaults for settings that objects can override.
-#[derive(Clone, Debug)]
-pub struct Defaults {
-    /// Time that the guest of a deleted machine has to shut down.
-    pub stop_timeout: Duration,
-    /// Image of the static pod that serves a virtual address.
-    pub load_balancer_image: Option<String>,
 }
 
 /// Runs the provider until it receives a termination signal, or another command.

@@ -15,15 +15,19 @@ use manager::{Manager, ManagerError, ObjectKey, ReconcileError, Writer, secrets:
 use crate::{
     api::{self, DCSCluster, DCSIpHostnamePool, DCSMachine, cluster::LoadBalancerType, pool::DiskPhase},
     caches::Caches,
-    cluster, credentials,
-    disks::{
-        self, Suspension,
-        decide::{ConvertibleDisk, DesiredAttachment},
+    controllers::{
+        disks::{
+            Suspension,
+            decide::{ConvertibleDisk, DesiredAttachment},
+        },
+        encryption, machine, pool,
     },
-    encryption,
-    ip_claims::{self, IpClaims},
-    machine::{self, MachineRecord},
-    pool,
+    records::{
+        ip_claims::{self, IpClaims},
+        machine::MachineRecord,
+        rules::{Role, control_plane_rule},
+    },
+    site::credentials,
 };
 
 /// Time within which all objects must be listed.
@@ -139,7 +143,8 @@ async fn of_cluster(
         items.push(Item::Action("wait until the cluster is resumed".into()));
     }
     let machines = caches.machines_of_cluster(&ObjectKey::of(&*cluster));
-    let is_pending = machines.iter().any(|machine| !machine.annotations().contains_key(machine::record::ANNOTATION));
+    let is_pending =
+        machines.iter().any(|machine| !machine.annotations().contains_key(crate::records::machine::ANNOTATION));
     let name = &infra.spec.credential_secret_ref.name;
     match secrets.get(&ObjectKey::of(infra).with_name(name)).await? {
         None => items.push(Item::Decision(format!("create Secret {name} with the credentials of the site"))),
@@ -156,8 +161,8 @@ async fn of_cluster(
     if let Some(rule) = infra.status.as_ref().and_then(|status| status.control_plane_ha.as_ref()) {
         let enabled = infra.spec.control_plane_ha.as_ref().and_then(|ha| ha.enabled) == Some(true);
         let verb = if enabled { "keep" } else { "delete" };
-        if rule.rule_name.is_some() && !infra.annotations().contains_key(cluster::Role::ControlPlane.annotation()) {
-            items.push(Item::Action(format!("{verb} exclusion rule {}", cluster::control_plane_rule(infra))));
+        if rule.rule_name.is_some() && !infra.annotations().contains_key(Role::ControlPlane.annotation()) {
+            items.push(Item::Action(format!("{verb} exclusion rule {}", control_plane_rule(infra))));
         }
     }
     items.extend(of_control_plane(caches, secrets, writer, infra, &cluster).await?);
@@ -234,11 +239,11 @@ fn of_pool(caches: &Caches, pool: &DCSIpHostnamePool, now: Timestamp) -> Vec<Ite
     let claim =
         |(ip, claim): (&String, &ip_claims::IpClaim)| format!("claim entry {ip} for DCSMachine {}", claim.machine);
     let mut items: Vec<Item> = new.map(claim).map(Item::Action).collect();
-    let records = match disks::record::from_pool(pool) {
+    let records = match crate::records::disks::from_pool(pool) {
         Ok(records) => records,
         Err(message) => return vec![Item::Decision(message)],
     };
-    let is_recorded = pool.annotations().contains_key(disks::record::ANNOTATION);
+    let is_recorded = pool.annotations().contains_key(crate::records::disks::ANNOTATION);
     let mut claimed = pool.clone();
     claimed.annotations_mut().extend([ip_claims::to_annotation(&after)]);
     for disk in caches.disks(&claimed, &records) {
@@ -277,7 +282,7 @@ fn of_machine(caches: &Caches, machine: &DCSMachine, now: Timestamp) -> Vec<Item
         Ok(record) => record,
         Err(message) => return vec![Item::Decision(message)],
     };
-    if machine.annotations().contains_key(machine::record::ANNOTATION) {
+    if machine.annotations().contains_key(crate::records::machine::ANNOTATION) {
         return Vec::new();
     }
     let mut items = Vec::new();

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-/// Files and folders below `src` that may have effects.
+/// Files and folders below `src/controllers` that may have effects.
 const ACT: &[&str] =
     &["cluster/act", "disks/act", "machine/act", "pool/act", "remediation.rs", "secrets.rs", "template.rs"];
 /// Writes to an API server.
@@ -45,7 +45,7 @@ fn lists_effects_and_confines_them_to_act() {
     let mut named = BTreeSet::new();
     let mut writes = 0;
     for (path, code) in &files {
-        if ACT.iter().any(|allowed| path.starts_with(allowed)) {
+        if ACT.iter().any(|allowed| path.starts_with(&format!("controllers/{allowed}"))) {
             writes += WRITES.iter().map(|write| code.matches(write).count()).sum::<usize>();
         } else {
             let misplaced = WRITES.iter().chain(&["fault::around"]).find(|effect| code.contains(**effect));

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use kube::{ResourceExt, core::DynamicObject};
 use serde_json::Value;
 
-use super::{Found, Level, name, skip};
+use super::{Found, Level, listed, name, skip};
 use crate::{
     cluster::last_change,
     object::{Objects, kind, number, text},
@@ -44,7 +44,7 @@ pub(super) fn providers(objects: &Objects) -> Found {
 
 /// Checks that a replica of each provider holds and renews its Lease.
 pub(super) fn leases(objects: &Objects, now: Timestamp) -> Found {
-    let mut found = Found::new();
+    let (mut found, mut without) = (Found::new(), Vec::new());
     for deployment in deployments(objects) {
         let prefix = format!("{}-", deployment.name_any());
         let is_its = |lease: &&DynamicObject| {
@@ -52,7 +52,7 @@ pub(super) fn leases(objects: &Objects, now: Timestamp) -> Found {
         };
         // Without leader election, there is none.
         let Some(lease) = objects.of_kind("Lease").filter(is_its).max_by_key(|lease| last_change(lease)) else {
-            found.extend(skip(&format!("no Pod of Deployment {} holds a Lease", name(deployment))));
+            without.push(name(deployment));
             continue;
         };
         let age = last_change(lease).map_or(SignedDuration::ZERO, |renewed| now.duration_since(renewed));
@@ -65,6 +65,9 @@ pub(super) fn leases(objects: &Objects, now: Timestamp) -> Found {
             );
             found.push((Level::Failure, message));
         }
+    }
+    if !without.is_empty() {
+        found.extend(skip(&format!("no Pod of Deployment {} holds a Lease", listed(&without))));
     }
     found
 }
@@ -114,7 +117,7 @@ pub(super) fn webhooks(objects: &Objects, now: Timestamp) -> Found {
     if all.is_empty() {
         return skip("no webhooks with the label cluster.x-k8s.io/provider can be read");
     }
-    let mut found = BTreeSet::new();
+    let (mut found, mut services, mut untrusted) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for object in all {
         let subject = format!("{} {}", kind(object), object.name_any());
         for client in clients(object) {
@@ -122,19 +125,14 @@ pub(super) fn webhooks(objects: &Objects, now: Timestamp) -> Found {
                 (client["service"]["namespace"].as_str(), client["service"]["name"].as_str())
                 && !has_endpoint(objects, namespace, service)
             {
-                let message =
-                    format!("Service {namespace}/{service} has no ready endpoint, so that writes are refused");
-                found.insert((Level::Failure, message));
+                services.insert(format!("{namespace}/{service}"));
             }
             let authority = client["caBundle"].as_str().and_then(|bundle| STANDARD.decode(bundle).ok());
             let authority = authority.and_then(|bundle| String::from_utf8(bundle).ok()).unwrap_or_default();
             match crypto::pki::expiry(&authority) {
                 // The API server trusts the authorities of its system.
                 Err(_) if authority.is_empty() && client["url"].is_string() => {}
-                Err(_) => {
-                    let message = format!("{subject} has no valid caBundle; check cert-manager and its cainjector");
-                    found.insert((Level::Failure, message));
-                }
+                Err(_) => _ = untrusted.insert(subject.clone()),
                 Ok(end) if end.duration_since(now) < AUTHORITY_EXPIRY => {
                     let date = end.strftime("%Y-%m-%d");
                     let level = if end < now { Level::Failure } else { Level::Warning };
@@ -145,7 +143,16 @@ pub(super) fn webhooks(objects: &Objects, now: Timestamp) -> Found {
             }
         }
     }
-    found.into_iter().collect()
+    let services = one_line(services, "Service ", "no ready endpoint, so that writes are refused");
+    let untrusted = one_line(untrusted, "", "no valid caBundle; check cert-manager and its cainjector");
+    services.into_iter().chain(untrusted).chain(found).collect()
+}
+
+/// Returns one failure for all objects with the same problem.
+fn one_line(names: BTreeSet<String>, kind: &str, problem: &str) -> Option<(Level, String)> {
+    let names: Vec<_> = names.into_iter().map(|name| format!("{kind}{name}")).collect();
+    let verb = if names.len() == 1 { "has" } else { "have" };
+    (!names.is_empty()).then(|| (Level::Failure, format!("{} {verb} {problem}", listed(&names))))
 }
 
 fn has_endpoint(objects: &Objects, namespace: &str, service: &str) -> bool {

@@ -13,16 +13,19 @@ const SOURCES: &[(&str, &[&str])] = &[
     ("bootstrap-kubeadm/src/config", &["KubeadmConfig"]),
     ("common/cluster-api/src/paused.rs", &["*"]),
     ("controlplane-kubeadm/src/controlplane", &["KubeadmControlPlane", "Machine"]),
-    ("infra-dcs/controller/src/cluster", &["DCSCluster"]),
-    ("infra-dcs/controller/src/disks", &["DCSIpHostnamePool", "DCSMachine"]),
-    ("infra-dcs/controller/src/machine", &["DCSMachine"]),
-    ("infra-dcs/controller/src/pool", &["DCSIpHostnamePool", "DCSMachine"]),
-    ("infra-dcs/controller/src/remediation.rs", &["DCSRemediation", "Machine"]),
+    ("controlplane-kubeadm/src/api/names.rs", &["KubeadmControlPlane", "Machine"]),
+    ("infra-dcs/controller/src/api/condition_types.rs", &["DCSMachine"]),
+    ("infra-dcs/controller/src/controllers/cluster", &["DCSCluster"]),
+    ("infra-dcs/controller/src/controllers/disks", &["DCSIpHostnamePool", "DCSMachine"]),
+    ("infra-dcs/controller/src/controllers/machine", &["DCSMachine"]),
+    ("infra-dcs/controller/src/controllers/pool", &["DCSIpHostnamePool", "DCSMachine"]),
+    ("infra-dcs/controller/src/controllers/remediation.rs", &["DCSRemediation", "Machine"]),
+    ("infra-dcs/controller/src/site/request.rs", &["DCSMachine"]),
     ("proto/src/credentials.rs", &["DCSCluster", "DCSMachine"]),
 ];
 
 /// Files that set no current conditions: Events, conditions of v1beta1, and a stub for tests.
-const SKIPPED: &[&str] = &["controlplane/events.rs", "controlplane/status/v1beta1.rs", "stub_api_server.rs"];
+const SKIPPED: &[&str] = &["controlplane/status/events.rs", "controlplane/status/v1beta1.rs", "stub_api_server.rs"];
 
 /// Names in the sources that are not reasons. A new name in CamelCase belongs here or into `conditions.yaml`.
 const OTHER_NAMES: &[&str] = &[
@@ -34,7 +37,6 @@ const OTHER_NAMES: &[&str] = &[
     "ControlPlaneInitialized",
     "ControlPlaneKubeletLocalMode",
     "CredentialsValid",
-    "DCSCluster",
     "DCSMachine",
     "DCSMachineTemplate",
     "DatastoreAlmostFull",
@@ -69,7 +71,6 @@ const OTHER_NAMES: &[&str] = &[
     "RemoteConnectionProbe",
     "Running",
     "Stopping",
-    "String",
     "Succeeded",
     "Template",
     "True",

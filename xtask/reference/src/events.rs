@@ -26,18 +26,18 @@ pub fn page(registry: &Registry) -> String {
         problems.collect()
     };
     let of_clusters = conditions("DCSCluster", &|type_, _, problem| {
-        problem.cure.is_some() && dcs_controller::cluster::REPORTED.contains(&type_)
+        problem.cure.is_some() && dcs_controller::controllers::cluster::REPORTED.contains(&type_)
     });
     let of_machines = conditions("DCSMachine", &|_, reason, _| {
-        dcs_controller::machine::REPORTED.iter().any(|(_, reasons)| reasons.contains(&reason))
+        dcs_controller::controllers::machine::REPORTED.iter().any(|(_, reasons)| reasons.contains(&reason))
     });
     let mut page = INTRODUCTION.to_owned();
     for (kind, own, mut events) in [
         ("KubeadmConfig", bootstrap_kubeadm::config::EVENTS, Vec::new()),
         ("KubeadmControlPlane", controlplane_kubeadm::controlplane::EVENTS, Vec::new()),
-        ("DCSCluster", dcs_controller::cluster::EVENTS, of_clusters),
-        ("DCSIpHostnamePool", dcs_controller::pool::EVENTS, Vec::new()),
-        ("DCSMachine", dcs_controller::machine::EVENTS, of_machines),
+        ("DCSCluster", dcs_controller::controllers::cluster::EVENTS, of_clusters),
+        ("DCSIpHostnamePool", dcs_controller::controllers::pool::EVENTS, Vec::new()),
+        ("DCSMachine", dcs_controller::controllers::machine::EVENTS, of_machines),
     ] {
         events.extend(own.iter().map(|(reason, description)| ((*reason).to_owned(), cell(description))));
         events.sort_unstable();
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn conditions_that_are_reported_as_events_are_described() {
         let page = page(&Registry::load().unwrap());
-        for reason in dcs_controller::machine::REPORTED.iter().flat_map(|(_, reasons)| *reasons) {
+        for reason in dcs_controller::controllers::machine::REPORTED.iter().flat_map(|(_, reasons)| *reasons) {
             assert!(page.contains(&format!("\n| {reason} | ")), "{reason} is not in\n{page}");
         }
     }

@@ -33,7 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let managers =
         [bootstrap_kubeadm::Args::command(), controlplane_kubeadm::Args::command(), dcs_controller::Args::command()];
-    let others = [dcs_adapter::server::Cli::command(), kubectl_basalt_arguments::Arguments::command()];
+    let others = [dcs_adapter::cli::Cli::command(), kubectl_basalt_arguments::Arguments::command()];
     pages.insert("flags.md", flags::page(&managers, &others));
     pages.insert("metrics.md", metrics::page());
     pages.insert("events.md", events::page(&Registry::load()?));

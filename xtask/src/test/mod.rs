@@ -3,6 +3,7 @@
 //! Scenarios with memory guests mostly wait, so the other tiers run beside them. Those with timeouts run one after
 //! another, because two cores are overloaded otherwise. Lint and simulation take the time that remains.
 
+mod lint;
 mod tally;
 mod tiers;
 
@@ -16,7 +17,12 @@ use std::{
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use xtask::{fleet::name, packages, progress::Progress, toolchain};
+use xtask::{
+    fleet::name,
+    packages,
+    progress::Progress,
+    toolchain::{self, Needs},
+};
 
 use self::tally::Tally;
 use crate::environment::{self, Build, Prepared};
@@ -50,7 +56,7 @@ impl Options {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Tier {
-    /// Formatting, clippy and generated files
+    /// Formatting, clippy, generated files, dependencies, the book and examples in comments
     Lint,
     /// Unit tests, property tests and snapshots. Servers run in the test's own process
     Unit,
@@ -93,6 +99,9 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
     for failure in &total.failures {
         println!("{failure}");
     }
+    if total.worlds > 0 {
+        println!("{} simulated worlds passed", total.worlds);
+    }
     println!("{} passed, {} failed, {} skipped", total.passed, total.failed, total.skipped);
     Ok(if total.failed == 0 && total.passed > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -100,26 +109,31 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
 /// Installs packages, and builds the programs that several tiers run. Tiers that run at the same time must not do that
 /// themselves.
 fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared>> {
-    // For the page of the simulated site, the commands of the manual, the health checks of Argo CD, and shell scripts.
-    for (tier, program) in
-        [(Tier::Unit, "chromium"), (Tier::E2e, "jq"), (Tier::E2e, "lua5.1"), (Tier::Lint, "shellcheck")]
-    {
-        if options.wants(tier) {
+    // For the commands of the manual, the health checks of Argo CD, and shell scripts.
+    let is_selected = |scenario: &str| options.filter.as_ref().is_none_or(|text| scenario.contains(text.as_str()));
+    let has_flux = options.wants(Tier::E2e) && is_selected("Flux creates, upgrades, scales and prunes a cluster");
+    let has_scripts = options.wants(Tier::Lint) || options.wants(Tier::Node);
+    let has_manual = options.wants(Tier::E2e) && is_selected("the commands of the manual work");
+    for (is_needed, program) in [(has_manual, "jq"), (has_flux, "lua5.1"), (has_scripts, "shellcheck")] {
+        if is_needed {
             packages::ensure_for_test(program, progress)?;
         }
     }
-    if options.wants(Tier::Node) && packages::is_root() {
-        packages::ensure(progress)?;
+    let problem = options.wants(Tier::Node).then(environment::sandbox_problem).flatten();
+    if let Some(problem) = &problem {
+        progress.line(format!("Sandbox guests cannot run on this host: {problem}. The tier node is skipped."));
     }
-    let assets = options.assets.as_deref();
-    if options.wants(Tier::E2e) {
+    let sandboxes = options.wants(Tier::Node) && problem.is_none();
+    if !sandboxes && !options.wants(Tier::Api) && !options.wants(Tier::E2e) {
+        return Ok(None);
+    }
+    // The other tiers use kubeadm and etcdctl.
+    let needs = Needs { nodes: true, upstream: options.wants(Tier::E2e) };
+    let prepared = environment::prepare(options.assets.as_deref(), needs, Build::Debug, sandboxes, progress)?;
+    if has_flux {
         toolchain::flux(progress)?;
-        environment::prepare_with_rivals(assets, progress).map(Some)
-    } else if options.wants(Tier::Api) || options.wants(Tier::Node) {
-        environment::prepare_processes(assets, Build::Debug, progress).map(Some)
-    } else {
-        Ok(None)
     }
+    Ok(Some(prepared))
 }
 
 fn run_tier(tier: Tier, options: &Options, prepared: Option<&Prepared>, progress: &Progress) -> (Tally, Duration) {

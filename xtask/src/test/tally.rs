@@ -18,6 +18,8 @@ pub struct Tally {
     pub passed: usize,
     pub failed: usize,
     pub skipped: usize,
+    /// Simulated worlds. They are not tests: their scenario counts once.
+    pub worlds: usize,
     pub failures: Vec<String>,
 }
 
@@ -42,6 +44,7 @@ impl std::ops::AddAssign for Tally {
         self.passed += other.passed;
         self.failed += other.failed;
         self.skipped += other.skipped;
+        self.worlds += other.worlds;
         self.failures.extend(other.failures);
     }
 }
@@ -99,14 +102,18 @@ fn lines(pipe: Option<impl Read>, mut take: impl FnMut(&str)) {
     }
 }
 
-/// Parses a line such as `test result: ok. 3 passed; 0 failed; 1 ignored; …`.
+/// Parses a line such as `test result: ok. 3 passed; 0 failed; 1 ignored; …`. Ignored tests are counted by the tier that
+/// runs them.
 pub fn cargo_tally(line: &str) -> Option<Tally> {
     let counts = line.strip_prefix("test result: ")?.split_once(". ")?.1;
-    tally(counts, "; ", ["passed", "failed", "ignored"])
+    tally(counts, "; ", ["passed", "failed", "ignored"]).map(|tally| Tally { skipped: 0, ..tally })
 }
 
 /// Parses a line such as `node: 3 passed, 0 failed, 1 skipped`, from any tier of the `e2e` binary or the simulation.
 pub fn e2e_tally(line: &str) -> Option<Tally> {
+    if let Some(worlds) = line.strip_prefix("worlds: ") {
+        return Some(Tally { worlds: worlds.parse().ok()?, ..Tally::default() });
+    }
     let counts = ["simulation: ", "api: ", "e2e: ", "node: "].iter().find_map(|tier| line.strip_prefix(tier))?;
     tally(counts, ", ", ["passed", "failed", "skipped"])
 }
@@ -116,7 +123,7 @@ fn tally(counts: &str, separator: &str, names: [&str; 3]) -> Option<Tally> {
         let mut parts = counts.split(separator);
         parts.find_map(|part| part.trim().strip_suffix(name)?.trim().parse().ok())
     };
-    Some(Tally { passed: count(names[0])?, failed: count(names[1])?, skipped: count(names[2])?, failures: Vec::new() })
+    Some(Tally { passed: count(names[0])?, failed: count(names[1])?, skipped: count(names[2])?, ..Tally::default() })
 }
 
 #[cfg(test)]
@@ -124,19 +131,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn closing_lines_are_read() {
+    fn reads_closing_lines() {
         let line = "test result: FAILED. 12 passed; 3 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.02s";
         let found = cargo_tally(line).unwrap();
-        assert_eq!((found.passed, found.failed, found.skipped), (12, 3, 1));
+        assert_eq!((found.passed, found.failed, found.skipped), (12, 3, 0));
         for tier in ["node", "e2e", "api"] {
             let found = e2e_tally(&format!("{tier}: 5 passed, 0 failed, 2 skipped")).unwrap();
             assert_eq!((found.passed, found.failed, found.skipped), (5, 0, 2));
         }
+        assert_eq!(e2e_tally("worlds: 160").map(|found| (found.worlds, found.passed)), Some((160, 0)));
         assert!(cargo_tally("test foo ... ok").is_none());
     }
 
     #[test]
-    fn the_end_tells_again_what_failed_and_what_ended_before_it_could_say() {
+    fn repeats_failures_and_early_ends() {
         let run = |script: &str| watch(Command::new("sh").args(["-c", script]), "test-1  ", e2e_tally).unwrap();
         let found = run(
             "echo 'ok      one (3 s)'; echo 'FAILED  two (4 s): no node'; echo 'e2e: 1 passed, 1 failed, 0 skipped'; exit 1",

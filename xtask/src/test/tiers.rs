@@ -7,16 +7,20 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use xtask::{cloud_init, command, fleet::name, packages, paths, progress::Progress, toolchain};
+use xtask::{cloud_init, command, fleet::name, packages, paths, progress::Progress, released, toolchain};
 
 use super::{
     Options, Tier,
+    lint::{self, cargo},
     tally::{Tally, cargo_tally, e2e_tally, watch},
 };
 use crate::{
     Guests,
-    environment::{self, Prepared},
-    generate, image, qemu, terms,
+    environment::{
+        self, Prepared,
+        TestTarget::{Integration, Library},
+    },
+    image, qemu,
 };
 
 /// Environments in which scenarios with memory guests run at the same time.
@@ -31,47 +35,16 @@ const SOAK: u32 = 200;
 pub fn run(tier: Tier, options: &Options, prepared: Option<&Prepared>, progress: &Progress) -> Result<Tally> {
     let prepared = || prepared.context("the programs of this tier are not built");
     match tier {
-        Tier::Lint => Ok(lint(progress)),
+        Tier::Lint => Ok(lint::run(progress)),
         Tier::Unit => unit(options, progress),
         Tier::Simulation => simulation(options, progress),
         Tier::Api => api(prepared()?, options, progress),
-        Tier::E2e => scenarios(prepared()?, Guests::Memory, MEMORY_ENVIRONMENTS, options),
-        Tier::Node => node(prepared()?, options, progress),
+        Tier::E2e => e2e(prepared()?, options, progress),
+        Tier::Node => match environment::sandbox_problem() {
+            Some(problem) => Ok(Tally::skipped("the node tier", &problem)),
+            None => node(prepared()?, options, progress),
+        },
     }
-}
-
-fn lint(progress: &Progress) -> Tally {
-    let mut tally = Tally::of("formatting", cargo(&["fmt", "--all", "--check"], progress));
-    let clippy = ["clippy", "--locked", "--workspace", "--all-targets", "--", "--deny", "warnings"];
-    tally += Tally::of("clippy", cargo(&clippy, progress));
-    tally += Tally::of("generated files", generate::run(true, progress));
-    tally += Tally::of("terms", terms::check());
-    tally += match packages::find("shellcheck") {
-        Some(_) => Tally::of("shellcheck", shellcheck()),
-        None => Tally::skipped("shellcheck", "it is not installed"),
-    };
-    tally
-}
-
-/// Checks all files of the repository that begin like a shell script.
-fn shellcheck() -> Result<()> {
-    let files = command::output(Command::new("git").current_dir(paths::workspace()).arg("ls-files"))?;
-    let is_script = |file: &&str| {
-        let text = fs::read_to_string(paths::workspace().join(file)).unwrap_or_default();
-        text.lines().next().is_some_and(|line| line.starts_with("#!") && line.ends_with("sh"))
-    };
-    let mut shellcheck = Command::new("shellcheck");
-    let output = shellcheck.current_dir(paths::workspace()).args(files.lines().filter(is_script)).output()?;
-    anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    Ok(())
-}
-
-/// Runs cargo with a low priority, so that scenarios do not time out.
-fn cargo(arguments: &[&str], progress: &Progress) -> Result<()> {
-    let stage = progress.stage(format!("cargo {}", arguments[0]));
-    command::run(command::background_cargo().args(arguments), &stage)?;
-    stage.done("");
-    Ok(())
 }
 
 fn unit(options: &Options, progress: &Progress) -> Result<Tally> {
@@ -100,12 +73,40 @@ fn filter(options: &Options) -> impl Iterator<Item = &str> {
 fn api(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Tally> {
     let mut e2e = prepared.e2e();
     e2e.arg("api").args(filter(options));
-    for executable in environment::build_tests(&["conformance"], progress)? {
-        e2e.arg("--model-tests").arg(executable);
-    }
+    e2e.arg("--model-tests").arg(environment::build_tests(Integration("conformance"), progress)?);
     let mut tally = watch(&mut e2e, "", e2e_tally)?;
     tally += boot_data(prepared, options, progress)?;
+    let mut etcd = ignored(Library("controlplane_kubeadm"), options, progress)?;
+    tally += watch(etcd.env("BASALT_TOOLCHAIN_BIN", prepared.toolchain()), "", cargo_tally)?;
+    if command::output(ignored(Integration("rest"), options, progress)?.arg("--list"))?.contains(": test") {
+        packages::ensure_for_test("chromium", progress)?;
+        tally += match packages::find("chromium") {
+            Some(_) => watch(&mut ignored(Integration("rest"), options, progress)?, "", cargo_tally)?,
+            None => Tally::skipped("the page of the simulated site", "Chromium is not installed"),
+        };
+    }
     Ok(tally)
+}
+
+/// Returns a command that runs the tests of a program that cargo ignores, because they need more than the program.
+fn ignored(target: environment::TestTarget, options: &Options, progress: &Progress) -> Result<Command> {
+    let mut tests = Command::new(environment::build_tests(target, progress)?);
+    tests.arg("--ignored").args(&options.filter);
+    Ok(tests)
+}
+
+/// Returns whether `--soak` selects a scenario whose name contains a text. Some need builds that take many minutes.
+fn is_soaked(scenario: &str, guests: Guests, prepared: &Prepared, options: &Options) -> Result<bool> {
+    let mut list = prepared.e2e();
+    list.args(["run", "--list", "--soak", "--guests", &name(guests)]).args(filter(options));
+    Ok(options.soak && command::output(&mut list)?.contains(scenario))
+}
+
+fn e2e(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Tally> {
+    if is_soaked("last release", Guests::Memory, prepared, options)? {
+        released::build(progress)?;
+    }
+    scenarios(prepared, Guests::Memory, MEMORY_ENVIRONMENTS, options)
 }
 
 /// Tests bootstrap data with cloud-init, Ignition and kubeadm. Tests whose program is not available are skipped.
@@ -115,46 +116,47 @@ fn boot_data(prepared: &Prepared, options: &Options, progress: &Progress) -> Res
         ("cloud_init", "BOOT_DATA_CLOUD_INIT", cloud_init::modules(progress)),
         ("ignition", "BOOT_DATA_IGNITION_VALIDATE", toolchain::ignition_validate(progress)),
     ];
-    for executable in environment::build_tests(&["boot_data"], progress)? {
-        let mut tests = Command::new(executable);
-        tests.arg("--ignored").args(&options.filter).env("BOOT_DATA_KUBEADM", prepared.tool("kubeadm"));
-        for (test, variable, tool) in &tools {
-            match tool {
-                Ok(path) => _ = tests.env(variable, path),
-                Err(reason) => {
-                    tests.args(["--skip", test]);
-                    tally += Tally::skipped(&format!("the boot data test {test}"), &format!("{reason:#}"));
-                }
+    let mut tests = ignored(Integration("boot_data"), options, progress)?;
+    tests.env("BOOT_DATA_KUBEADM", prepared.tool("kubeadm"));
+    for (test, variable, tool) in &tools {
+        match tool {
+            Ok(path) => _ = tests.env(variable, path),
+            Err(reason) => {
+                tests.args(["--skip", test]);
+                tally += Tally::skipped(&format!("the boot data test {test}"), &format!("{reason:#}"));
             }
         }
-        tally += watch(&mut tests, "", cargo_tally)?;
     }
+    tally += watch(&mut tests, "", cargo_tally)?;
     Ok(tally)
 }
 
 fn node(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Tally> {
-    if !packages::is_root() {
-        return Ok(Tally::skipped("the node tier", "sandbox guests need root"));
-    }
-    if let Err(reason) = prepared.probe() {
-        return Ok(Tally::skipped("the node tier", &format!("{reason:#}")));
-    }
-    // Some scenarios need builds that take many minutes.
-    let selected = command::output(prepared.e2e().args(["run", "--list", "--soak"]).args(filter(options)))?;
-    let runs = |scenario: &str| options.soak && selected.contains(scenario);
-    let previous = runs("next minor version").then(|| toolchain::previous_kubernetes(progress)).transpose()?;
+    // Before the tier `lint` locks the directory of the build.
+    let mut scripts = ignored(Library("dcs_controller"), options, progress)?;
+    let mut sandbox = ignored(Integration("sandbox"), options, progress)?;
+    let runs = |scenario: &str| is_soaked(scenario, Guests::Sandbox, prepared, options);
+    let previous = runs("next minor version")?.then(|| toolchain::previous_kubernetes(progress)).transpose()?;
     prepared.build_images(previous.as_deref())?;
     for (scenario, definition) in [("node image", image::NODE_IMAGE), ("plain image", qemu::PLAIN_IMAGE)] {
-        if runs(scenario) {
+        if runs(scenario)? {
             qemu::prepare(prepared, definition, progress)?;
         }
     }
-    if runs("released images") {
+    if runs("released images")? {
         let stage = progress.stage("release");
         command::run(Command::new(env::current_exe()?).arg("release"), &stage)?;
         stage.done("");
     }
-    scenarios(prepared, Guests::Sandbox, &NODE_ENVIRONMENTS[..=usize::from(options.soak)], options)
+    let mut tally = Tally::default();
+    if packages::find("shellcheck").is_none() {
+        scripts.args(["--skip", "shellcheck"]);
+        tally += Tally::skipped("shellcheck of boot scripts", "it is not installed");
+    }
+    tally += watch(&mut scripts, "", cargo_tally)?;
+    tally += watch(sandbox.env("BASALT_IMAGE_DIR", prepared.images()), "", cargo_tally)?;
+    tally += scenarios(prepared, Guests::Sandbox, &NODE_ENVIRONMENTS[..=usize::from(options.soak)], options)?;
+    Ok(tally)
 }
 
 /// Runs scenarios in several environments. Each environment takes the next scenario when it has finished one.

@@ -2,7 +2,7 @@
 //!
 //! `kubectl` and Helm delete manifests once, in any order, so their requests are accepted, and the controller keeps the
 //! object until its Cluster is deleted too. That cannot be undone. Flux and Argo CD also delete an object to create it
-//! again when a change is invalid, and they repeat a refused request, so theirs are refused.
+//! again when a change is invalid, and they repeat a refused request, so their requests are refused.
 
 use cluster_api::labels::DELETE_FOR_MOVE;
 

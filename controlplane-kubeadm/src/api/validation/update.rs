@@ -5,7 +5,7 @@ use kubeadm::api::{conversion::remove_empty, defaulting::previous_defaults, vali
 use serde_json::{Value, json};
 
 use super::{add, dns_version};
-use crate::controlplane::names::SKIP_CORE_DNS;
+use crate::api::names::SKIP_CORE_DNS;
 
 /// Mutable fields. A trailing `*` matches everything with this prefix.
 const MUTABLE: &[&str] = &[

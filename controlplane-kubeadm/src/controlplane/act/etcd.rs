@@ -8,11 +8,13 @@ use super::{
         decide::{self, LeadershipTransfer, MemberRemoval, Step},
         facts::Facts,
         observe::{ManagementState, WorkloadInspection},
-        report::ReconcileReport,
     },
     Actor,
 };
-use crate::workload::{self, EtcdAccess};
+use crate::{
+    controlplane::status::report::ReconcileReport,
+    workload::{self, EtcdAccess},
+};
 
 impl ControlPlaneReconciler {
     /// Removes the etcd member of a Machine, if it has one, and returns whether it did. The member list is read again

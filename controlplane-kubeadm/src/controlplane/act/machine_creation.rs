@@ -13,13 +13,13 @@ use super::{
     super::{
         ControlPlaneReconciler,
         desired_state::DesiredState,
-        names::{FIELD_MANAGER, NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
         objects::{self, KubeadmCommand},
         observe::ManagementState,
         requeue::TEMPLATE_RETRY,
     },
     Actor, config_reference, managed_fields,
 };
+use crate::api::names::{FIELD_MANAGER, NEXT_MACHINE, REMEDIATION_IN_PROGRESS};
 
 impl ControlPlaneReconciler {
     /// Reads the infrastructure template from the API server.

@@ -9,14 +9,10 @@ use manager::{ObjectKey, ReconcileError, fault};
 use serde_json::{Value, json};
 
 use super::{
-    super::{
-        desired_state::DesiredState,
-        names::{METADATA_MANAGER, machine},
-        objects,
-        observe::ManagementState,
-    },
+    super::{desired_state::DesiredState, objects, observe::ManagementState},
     Actor, config_reference, managed_fields,
 };
+use crate::api::names::{METADATA_MANAGER, machine};
 
 impl Actor {
     /// Updates the fields of Machines and their objects that can change in place.

@@ -10,12 +10,14 @@ use serde_json::json;
 
 use super::super::{
     ControlPlaneReconciler,
-    names::{SKIP_CORE_DNS, SKIP_KUBE_PROXY},
     observe::{ManagementState, WorkloadInspection},
-    report::ReconcileReport,
     requeue::may_be_starting,
 };
-use crate::workload::{self, AddOns};
+use crate::{
+    api::names::{SKIP_CORE_DNS, SKIP_KUBE_PROXY},
+    controlplane::status::report::ReconcileReport,
+    workload::{self, AddOns},
+};
 
 /// How long add-ons that are up to date are not read again.
 const ADD_ONS_CHECK_INTERVAL: Duration = Duration::from_secs(600);

@@ -11,7 +11,7 @@ use cluster_api::labels::{CLONED_FROM_GROUP_KIND, CLONED_FROM_NAME};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry, ObjectMeta};
 use serde_json::{Map, Value, json};
 
-use super::super::names::{FIELD_MANAGER, METADATA_MANAGER};
+use crate::api::names::{FIELD_MANAGER, METADATA_MANAGER};
 
 /// Fields that may change, as keys of managed fields.
 const MUTABLE_METADATA: [&str; 2] = ["f:labels", "f:annotations"];

@@ -32,14 +32,16 @@ use super::{
     ControlPlaneReconciler,
     decide::{Decision, Step},
     facts::RemediationData,
-    names::{CLEANUP_HOOK, FINALIZER, NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
     objects::{self, KubeadmCommand},
     observe::{ManagementState, WorkloadInspection},
-    report::ReconcileReport,
     requeue::REQUEUE_AFTER_STEP,
+    status::report::ReconcileReport,
 };
 use crate::{
-    api::v1beta2::KubeadmControlPlane,
+    api::{
+        names::{CLEANUP_HOOK, FINALIZER, NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
+        v1beta2::KubeadmControlPlane,
+    },
     external_objects::ExternalObjects,
     workload::{self, DesiredKubeadmConfig, PodConnector},
 };

@@ -25,11 +25,9 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use serde_json::json;
 
-use super::super::{
-    desired_state::DesiredState,
-    names::{condition, reason},
-};
+use super::super::desired_state::DesiredState;
 use crate::{
+    api::names::{condition, reason},
     etcd::{self, ConnectOptions, EtcdTimeouts},
     workload::EtcdAccess,
 };

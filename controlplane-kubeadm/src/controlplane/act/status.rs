@@ -15,17 +15,17 @@ use manager::{ObjectKey, ReconcileError, fault};
 use serde_json::json;
 
 use super::{
-    super::{
-        ControlPlaneReconciler,
-        events::WarningEvent,
-        names::machine,
-        observe::ManagementState,
-        report::{self, ReconcileReport, merge_conditions},
-        status_delay::{self, StatusDelay},
-    },
+    super::{ControlPlaneReconciler, observe::ManagementState},
     Actor,
 };
-use crate::api::v1beta2::KubeadmControlPlane;
+use crate::{
+    api::{names::machine, v1beta2::KubeadmControlPlane},
+    controlplane::status::{
+        delay::{self, StatusDelay},
+        events::WarningEvent,
+        report::{self, ReconcileReport, merge_conditions},
+    },
+};
 
 impl ControlPlaneReconciler {
     /// Records Events on the control plane.
@@ -89,7 +89,7 @@ impl ControlPlaneReconciler {
             let generation = machine.metadata.generation;
             let desired = merge_conditions(&fact.conditions, updates, removed, generation, observed.now);
             let shown = machine.conditions();
-            if desired == shown || delay.should_delay(status_delay::is_significant_condition_change(shown, &desired)) {
+            if desired == shown || delay.should_delay(delay::is_significant_condition_change(shown, &desired)) {
                 continue;
             }
             // A conflict on one Machine must not keep the others, or the status, from being written.
@@ -98,7 +98,7 @@ impl ControlPlaneReconciler {
         let status = report::build_status(observed, report, succeeded);
         let shown = observed.control_plane.status.as_ref();
         let is_delayed = shown.is_some_and(|shown| {
-            *shown == status || delay.should_delay(status_delay::is_significant_status_change(shown, &status))
+            *shown == status || delay.should_delay(delay::is_significant_status_change(shown, &status))
         });
         if !is_delayed {
             let write = self.actor.writer.apply_status(&*observed.control_plane, &status);

@@ -5,14 +5,12 @@ use cluster_api::labels::PRE_TERMINATE_HOOK;
 use jiff::SignedDuration;
 
 use super::{
-    super::{
-        facts::{Facts, MachineFact},
-        names::{CLEANUP_HOOK, machine},
-    },
+    super::facts::{Facts, MachineFact},
     Step, Wait,
     projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
 };
 use crate::{
+    api::names::{CLEANUP_HOOK, machine},
     etcd::{EtcdClusterView, EtcdMember},
     workload::EtcdState,
 };

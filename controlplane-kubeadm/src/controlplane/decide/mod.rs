@@ -25,15 +25,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use cluster_api::conditions::ConditionUpdate;
 
-use super::{
-    facts::{Facts, MachineFact, RemediationData},
-    names::condition,
-};
+use super::facts::{Facts, MachineFact, RemediationData};
 pub use members::MemberRemoval;
 pub use preflight::PreflightCheckResults;
 use projection::{Change, has_healthy_components_after};
 
-use crate::workload::EtcdState;
+use crate::{api::names::condition, workload::EtcdState};
 
 /// Transfer of etcd leadership before the leader's Machine is deleted. Without it, etcd would accept no writes until
 /// the other members have elected a new leader. The fields are the Node of the current leader, and the members that can

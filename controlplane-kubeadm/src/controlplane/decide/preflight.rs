@@ -2,13 +2,11 @@
 //! failure can cost etcd its quorum.
 
 use super::{
-    super::{
-        facts::{Facts, MachineFact},
-        names::machine,
-    },
+    super::facts::{Facts, MachineFact},
     members,
     projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
 };
+use crate::api::names::machine;
 
 /// Failed preflight checks of a scale operation or a rollout. The conditions `ScalingUp`, `ScalingDown` and
 /// `RollingOut` show them to users.

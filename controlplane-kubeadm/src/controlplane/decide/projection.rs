@@ -1,10 +1,8 @@
 //! Projects the health of the control plane and of etcd after a change, so that a change that would cost the quorum is
 //! refused before it starts.
 
-use super::super::{
-    facts::{Facts, MachineFact},
-    names::machine,
-};
+use super::super::facts::{Facts, MachineFact};
+use crate::api::names::machine;
 
 /// The change to project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,14 +9,12 @@ use cluster_api::{
 };
 
 use super::{
-    super::{
-        facts::{Facts, MachineFact, RemediationData},
-        names::{machine, reason},
-    },
+    super::facts::{Facts, MachineFact, RemediationData},
     Decision, LeadershipTransfer, Step, members, plan_leadership_transfer, preflight,
     projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
     upgrade,
 };
+use crate::api::names::{machine, reason};
 
 /// Returns the deletion of the most broken Machine that may be deleted now, and sets the reason on the others. `None`
 /// lets the reconcile continue with rollout and scaling.

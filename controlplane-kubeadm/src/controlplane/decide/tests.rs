@@ -9,13 +9,11 @@ use jiff::{SignedDuration, Timestamp, ToSpan};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::{
-    super::{
-        facts::{MachineFact, NodeFact, RemediationLimits},
-        names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
-    },
+    super::facts::{MachineFact, NodeFact, RemediationLimits},
     *,
 };
 use crate::{
+    api::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
     etcd::{EtcdClusterView, EtcdMember},
     workload::EtcdState,
 };

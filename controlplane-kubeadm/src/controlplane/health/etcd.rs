@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use cluster_api::conditions::{ConditionUpdate, Status};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{
-    super::names::{machine, reason},
-    CheckedMachine, waiting_for_node,
+use super::{CheckedMachine, waiting_for_node};
+use crate::{
+    api::names::{machine, reason},
+    etcd::EtcdMember,
+    workload::WorkloadState,
 };
-use crate::{etcd::EtcdMember, workload::WorkloadState};
 
 /// The etcd member of a new Node may be missing for this long.
 const MEMBER_DELAY: SignedDuration = SignedDuration::from_mins(2);

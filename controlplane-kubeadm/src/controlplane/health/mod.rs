@@ -1,6 +1,7 @@
 //! Evaluates the health of Machines and of the control plane: turns the state of the workload cluster, or the reason
 //! why it could not be read, into conditions. The preflight checks and remediation rely on them.
 
+pub mod aggregate;
 mod etcd;
 mod pods;
 #[cfg(test)]
@@ -10,11 +11,11 @@ use std::collections::BTreeMap;
 
 use cluster_api::conditions::{ConditionUpdate, Status};
 
-use super::{
-    aggregate::aggregate_health,
-    names::{condition, machine, reason},
+use self::aggregate::aggregate_health;
+use crate::{
+    api::names::{condition, machine, reason},
+    workload::WorkloadState,
 };
-use crate::workload::WorkloadState;
 
 pub use etcd::members_match;
 pub use pods::has_ready_etcd_pod;

@@ -6,11 +6,11 @@ use cluster_api::conditions::{ConditionUpdate, Status};
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
 use kube::ResourceExt;
 
-use super::{
-    super::names::{machine, reason},
-    CheckedMachine, waiting_for_node,
+use super::{CheckedMachine, waiting_for_node};
+use crate::{
+    api::names::{machine, reason},
+    workload::{NODE_ROLE, WorkloadState},
 };
-use crate::workload::{NODE_ROLE, WorkloadState};
 
 /// Taint that the node lifecycle controller sets on unreachable Nodes.
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";

@@ -23,10 +23,12 @@ use super::{
     desired_state::DesiredState,
     facts::{Facts, MachineFact, NodeFact, RemediationData},
     health::{self, CheckedMachine},
-    names::{REMEDIATION_IN_PROGRESS, UPGRADE_STEP},
 };
 use crate::{
-    api::v1beta2::KubeadmControlPlane,
+    api::{
+        names::{REMEDIATION_IN_PROGRESS, UPGRADE_STEP},
+        v1beta2::KubeadmControlPlane,
+    },
     external_objects::ExternalObjects,
     workload::{EtcdState, NODE_ROLE, NodeIdentity, WorkloadState},
 };
@@ -201,7 +203,7 @@ impl ManagementState {
     pub fn node_identities(&self) -> Vec<NodeIdentity> {
         let mut remaining: Vec<_> = self.machines.iter().filter(|machine| !machine.is_deleting()).collect();
         let healthy = |machine: &Machine| {
-            cluster_api::conditions::is_true(machine.conditions(), super::names::machine::ETCD_MEMBER)
+            cluster_api::conditions::is_true(machine.conditions(), crate::api::names::machine::ETCD_MEMBER)
         };
         remaining.sort_by_key(|machine| !healthy(machine));
         remaining.into_iter().map(|machine| node_identity(machine)).collect()

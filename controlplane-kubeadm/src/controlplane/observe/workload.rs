@@ -14,12 +14,14 @@ use super::{
         ControlPlaneReconciler,
         decide::upgrade::etcd_target,
         health::{self, HealthConditions, InspectionFailure},
-        names::{condition, machine, reason},
     },
     ManagementState,
 };
 use crate::{
-    api::v1beta2::KubeadmControlPlane,
+    api::{
+        names::{condition, machine, reason},
+        v1beta2::KubeadmControlPlane,
+    },
     workload::{self, EtcdAccess, WorkloadState},
 };
 

@@ -5,13 +5,13 @@ use cluster_api::conditions::{self, ConditionUpdate, Status};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    super::{
-        facts::{Facts, MachineFact},
-        names::{condition, machine, reason},
-    },
+    super::facts::{Facts, MachineFact},
     StatusInputs, is_failing_for,
 };
-use crate::workload::EtcdState;
+use crate::{
+    api::names::{condition, machine, reason},
+    workload::EtcdState,
+};
 
 /// Shorter failures are not reported, because pods may restart.
 const MIN_FAILURE_TIME: SignedDuration = SignedDuration::from_secs(10);

@@ -2,6 +2,9 @@
 //! users, core Cluster API and `clusterctl describe`.
 
 mod available;
+pub mod delay;
+pub mod events;
+pub mod report;
 #[cfg(test)]
 mod tests;
 pub mod v1beta1;
@@ -15,11 +18,11 @@ use cluster_api::{
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    aggregate::{AggregateReasons, aggregate, format_names},
     decide::PreflightCheckResults,
     facts::{Facts, MachineFact},
-    names::{condition, machine, reason},
+    health::aggregate::{AggregateReasons, aggregate, format_names},
 };
+use crate::api::names::{condition, machine, reason};
 pub use available::ClusterState;
 
 /// Deletions that take longer than this are reported.

@@ -3,11 +3,9 @@ use cluster_api::conditions::{
     v1beta1::{Condition as V1Beta1Condition, Severity},
 };
 
-use super::{
-    super::{facts::RemediationLimits, names::condition},
-    *,
-};
+use super::{super::facts::RemediationLimits, *};
 use crate::{
+    api::names::condition,
     etcd::{EtcdClusterView, EtcdMember},
     workload::EtcdState,
 };

@@ -7,10 +7,8 @@ use cluster_api::conditions::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use super::super::{
-    facts::Facts,
-    names::{condition, reason},
-};
+use super::super::facts::Facts;
+use crate::api::names::{condition, reason};
 
 /// Conditions that `Ready` summarizes.
 const SUMMARIZED: [&str; 6] = [

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_api::labels::CERTIFICATES_EXPIRY;
-use controlplane_kubeadm::controlplane::names::{CLEANUP_HOOK, NEXT_MACHINE, REMEDIATION_FOR, REMEDIATION_IN_PROGRESS};
+use controlplane_kubeadm::api::names::{CLEANUP_HOOK, NEXT_MACHINE, REMEDIATION_FOR, REMEDIATION_IN_PROGRESS};
 use rstest::rstest;
 use serde_json::json;
 use tokio::time::sleep;

@@ -10,7 +10,7 @@ use clap::Subcommand;
 
 use super::{
     image, qemu,
-    sandbox::{clean, exec, launch, probe},
+    sandbox::{clean, exec, launch},
 };
 use crate::fabric::registry::Registry;
 
@@ -68,6 +68,15 @@ pub enum GuestCommand {
 pub enum ImageCommand {
     /// Build the guest image and its container images if necessary, and print their directory
     Build(image::BuildArgs),
+    /// Build only the Debian base of the guest image, which needs no programs of Kubernetes
+    Base {
+        /// Directory for built images, as for `image build`
+        #[arg(long, value_name = "DIR")]
+        cache: PathBuf,
+        /// Debian mirror [default: that of debootstrap]
+        #[arg(long, env = "BASALT_DEBIAN_MIRROR")]
+        mirror: Option<String>,
+    },
     /// Serve the container images on a free port of loopback, and print the URL
     Serve {
         /// Directory for built images, as for `image build`
@@ -80,13 +89,16 @@ pub enum ImageCommand {
 pub fn run(command: GuestCommand) -> Result<()> {
     match command {
         GuestCommand::Image { command: ImageCommand::Build(args) } => println!("{}", image::build(&args)?.display()),
+        GuestCommand::Image { command: ImageCommand::Base { cache, mirror } } => {
+            println!("{}", image::ensure_base(&cache, mirror.as_deref())?.display());
+        }
         GuestCommand::Image { command: ImageCommand::Serve { cache } } => block_on(serve_images(&cache))?,
         GuestCommand::Probe { kvm: true, .. } => {
             ensure!(qemu::has_kvm(), "KVM needs a processor with VT-x or AMD-V, and access to /dev/kvm");
             println!("QEMU guests use KVM on this host");
         }
         GuestCommand::Probe { kernel_only, .. } => {
-            let problems = probe::problems(kernel_only);
+            let problems = xtask::host::problems(kernel_only);
             if !problems.is_empty() {
                 bail!("sandboxes cannot run on this host: {}", problems.join("; "));
             }

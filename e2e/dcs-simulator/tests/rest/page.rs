@@ -6,16 +6,17 @@ use tokio::process::Command;
 
 use super::client::Client;
 
-/// Returns the document that a browser shows, or `None` if there is no browser.
-async fn open(client: &Client, tab: &str) -> Option<String> {
+/// Returns the document that a browser shows.
+async fn open(client: &Client, tab: &str) -> String {
     let mut browser = Command::new("chromium");
     browser.args(["--headless", "--no-sandbox", "--disable-gpu", "--virtual-time-budget=3000", "--dump-dom"]);
-    let output = browser.arg(format!("{}/#{tab}", client.control_url())).output().await.ok()?;
+    let output = browser.arg(format!("{}/#{tab}", client.control_url())).output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Some(String::from_utf8(output.stdout).unwrap())
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium; the api tier runs it"]
 async fn page_shows_site() {
     let client = Client::new().await;
     client.machine("node-1").await;
@@ -30,10 +31,7 @@ async fn page_shows_site() {
         ("Audit%20log", "/service/session"),
     ];
     for (tab, text) in expected {
-        let Some(page) = open(&client, tab).await else {
-            println!("skipped: chromium is not installed");
-            break;
-        };
+        let page = open(&client, tab).await;
         assert!(page.contains("All invariants hold") && page.contains(text), "{tab}: {page}");
     }
     client.end().await;

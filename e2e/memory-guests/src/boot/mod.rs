@@ -18,7 +18,7 @@ use crate::{
     console::Console,
     document::{cloud_config, ignition},
     files::Files,
-    network::{Network, keyfile, network_data},
+    network::{Naming, Network, keyfile, network_data},
 };
 
 /// Where the result of the first boot is kept.
@@ -54,7 +54,13 @@ pub struct Command {
 }
 
 /// Boots a machine up to its network.
-pub fn boot(files: &Files, nics: &[GuestNic], medium: Option<&Medium>, console: &Console) -> Result<Machine, String> {
+pub fn boot(
+    files: &Files,
+    nics: &[GuestNic],
+    naming: Naming,
+    medium: Option<&Medium>,
+    console: &Console,
+) -> Result<Machine, String> {
     let known: Option<Machine> = files.text(STATE).and_then(|text| serde_json::from_str(&text).ok());
     let source = medium.map(medium::source).transpose().map_err(|reason| format!("medium: {reason}"))?;
     let machine = match (source, known) {
@@ -64,7 +70,7 @@ pub fn boot(files: &Files, nics: &[GuestNic], medium: Option<&Medium>, console: 
             known
         }
         (Some(source), _) => {
-            let machine = first_boot(&source, files, nics, console)?;
+            let machine = first_boot(&source, files, nics, naming, console)?;
             machine.save(files);
             machine
         }
@@ -74,7 +80,13 @@ pub fn boot(files: &Files, nics: &[GuestNic], medium: Option<&Medium>, console: 
     Ok(machine)
 }
 
-fn first_boot(source: &Source, files: &Files, nics: &[GuestNic], console: &Console) -> Result<Machine, String> {
+fn first_boot(
+    source: &Source,
+    files: &Files,
+    nics: &[GuestNic],
+    naming: Naming,
+    console: &Console,
+) -> Result<Machine, String> {
     let (hostname, profiles, scripts) = match source {
         Source::Ignition(document) => {
             let units = ignition::apply(document, files, console).map_err(|reason| format!("ignition: {reason}"))?;
@@ -91,7 +103,7 @@ fn first_boot(source: &Source, files: &Files, nics: &[GuestNic], console: &Conso
     if hostname.is_empty() {
         return Err("hostname: the document contains no host name".to_owned());
     }
-    let network = Network::new(nics, profiles).map_err(|reason| format!("network: {reason}"))?;
+    let network = Network::new(nics, naming, profiles).map_err(|reason| format!("network: {reason}"))?;
     let mut bootstrap = Bootstrap::Missing;
     for (step, script) in scripts {
         for command in script::commands(&script, files) {

@@ -32,7 +32,7 @@ impl Vm {
 
     fn boot(&self, medium: Option<&Medium>) -> Result<(Machine, Option<Command>), String> {
         let nic = |index| GuestNic { index, mac: mac(index), port_group: "pg".to_owned() };
-        let mut machine = boot(&self.files, &[nic(0), nic(1)], medium, &self.console)?;
+        let mut machine = boot(&self.files, &[nic(0), nic(1)], Naming::Predictable, medium, &self.console)?;
         let command = machine.take_command(&self.files)?;
         Ok((machine, command))
     }
@@ -211,7 +211,7 @@ fn rejects_profiles_without_a_nic_or_an_order() {
         (vec![of(0), of(0)], "ens3 has two profiles"),
         (vec![of(0), of(1)], "have no order"),
     ] {
-        let reason = Network::new(&nics, profiles).unwrap_err();
+        let reason = Network::new(&nics, Naming::Predictable, profiles).unwrap_err();
         assert!(reason.ends_with(expected), "{reason}");
     }
 }

@@ -33,6 +33,7 @@ use crate::{
     files::Files,
     kubeadm,
     link::Link,
+    network::Naming,
     vm::{Settings, Vm},
 };
 
@@ -284,7 +285,7 @@ impl Run {
         let system = self.spec.disks.iter().find(|disk| disk.system);
         let files = system.map(|disk| self.site.disks.lock().files(&disk.path)).unwrap_or_default();
         let medium = self.medium().await;
-        let booted = boot::boot(&files, &self.spec.nics, medium.as_ref(), &self.console);
+        let booted = boot::boot(&files, &self.spec.nics, Naming::of(&self.spec.image), medium.as_ref(), &self.console);
         let mut machine = match booted.and_then(|machine| on_loopback(&machine).map(|()| machine)) {
             Ok(machine) => machine,
             Err(reason) => {

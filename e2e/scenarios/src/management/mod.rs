@@ -1,5 +1,6 @@
 //! The management cluster: etcd, kube-apiserver and kube-controller-manager on loopback.
 
+pub mod add_ons;
 mod pki;
 mod services;
 

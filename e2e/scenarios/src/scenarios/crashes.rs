@@ -7,12 +7,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use cluster_api::labels::{CLUSTER_NAME, CONTROL_PLANE};
-use kube::api::{DeleteParams, ListParams};
 use xtask::progress::Progress;
 
 use super::{ipam, steps, workload};
-use crate::{cluster::Shape, crash_points::CrashPoint, environment::Environment, invariants, tree, wait};
+use crate::{cluster::Shape, crash_points::CrashPoint, environment::Environment, flavor, invariants, wait};
 
 /// Timeout for creation and deletion with a crash at every effect.
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -31,19 +29,27 @@ const OPTIONAL_SCALING: &[&str] = &["cluster-delete-rule", "move-etcd-leader"];
 pub async fn at_every_effect(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     let mut points = CrashPoint::all();
     points.retain(|point| !SLOW.contains(&point.effect));
-    let expected: BTreeMap<String, String> = serde_saphyr::from_str(include_str!("unreached.yaml"))?;
+    let excuses = excuses()?;
     for shape in shapes {
         let unreached = run(environment, shape, &points, progress).await?;
         progress.line(format!("    {} of {} crash points reached", points.len() - unreached.len(), points.len()));
-        let is_expected = |name: &str| expected.keys().any(|prefix| name.starts_with(prefix.as_str()));
         // A crash for one machine can end the process just before it reaches a point for another one.
         let mut missed = points.clone();
-        missed.retain(|point| unreached.contains(&point.name()) && !is_expected(&point.name()));
+        missed.retain(|point| unreached.contains(&point.name()) && !is_excused(*point, &excuses));
         if !missed.is_empty() {
             fail_if_any(run(environment, shape, &missed, progress).await?.into_iter())?;
         }
     }
     Ok(())
+}
+
+/// Returns the reasons why effects, or single crash points, are not reached.
+fn excuses() -> Result<BTreeMap<String, String>> {
+    Ok(serde_saphyr::from_str(include_str!("unreached.yaml"))?)
+}
+
+fn is_excused(point: CrashPoint, excuses: &BTreeMap<String, String>) -> bool {
+    excuses.contains_key(point.effect) || excuses.contains_key(&point.name())
 }
 
 fn fail_if_any(unreached: impl Iterator<Item = String>) -> Result<()> {
@@ -105,10 +111,6 @@ async fn live(
     steps::available_within(environment, shape, TIMEOUT, progress).await?;
     workload::check_etcd_members(environment, shape).await?;
     invariants::hold(environment, shape).await?;
-    // Foreground deletion deletes the dependents first, but the claim must remain until the VM is deleted.
-    let control_plane = format!("{CLUSTER_NAME}={},{CONTROL_PLANE}", shape.name);
-    let machines = tree::api(&environment.management.client, &shape.namespace, tree::DCS_MACHINE);
-    machines.delete_collection(&DeleteParams::foreground(), &ListParams::default().labels(&control_plane)).await?;
     steps::delete_within(environment, shape, TIMEOUT, progress).await?;
     environment.disarm().await
 }
@@ -117,9 +119,36 @@ async fn live(
 async fn apply(environment: &mut Environment, shape: &Shape) -> Result<()> {
     let mut objects = shape.objects()?;
     ipam::select(&mut objects, shape);
+    // Without this file, the provider generates the encryption key.
+    for files in flavor::kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array_mut()) {
+        files.retain(|file| file["path"] != "/etc/kubernetes/encryption-provider.conf");
+    }
     wait::until(TIMEOUT, async || {
         environment.check_processes()?;
         Ok(steps::apply_as_user(environment, &objects).await.map_err(|error| format!("{error:#}")))
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excuses_have_exact_names() {
+        let points = CrashPoint::all();
+        let mut excuses = excuses().unwrap();
+        assert!(SLOW.iter().all(|effect| excuses.contains_key(*effect)));
+        excuses.retain(|name, _| !points.iter().any(|point| point.effect == name || point.name() == *name));
+        assert_eq!(excuses, BTreeMap::new(), "there are no such crash points");
+    }
+
+    #[test]
+    fn manual_has_the_number_of_required_crash_points() {
+        let (points, excuses) = (CrashPoint::all(), excuses().unwrap());
+        let required = points.iter().filter(|point| SCALING.contains(&point.effect) || !is_excused(**point, &excuses));
+        let figure = format!("{} of the {} crash points", required.count(), points.len());
+        let manual = std::fs::read_to_string(xtask::paths::workspace().join("docs/testing.md")).unwrap();
+        assert!(manual.contains(&figure), "docs/testing.md does not contain `{figure}`");
+    }
 }

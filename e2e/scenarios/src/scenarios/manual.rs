@@ -20,6 +20,7 @@ use crate::{
     demo,
     environment::Environment,
     fleet, invariants,
+    management::add_ons,
     network::Network,
     process::{self, Process},
 };
@@ -94,6 +95,8 @@ pub async fn run(environment: &mut Environment, progress: &Progress) -> Result<(
 }
 
 async fn follow(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    add_ons::issue_certificates(&environment.management).await?;
+    add_ons::report_managers(&environment.management).await?;
     let values = values(environment, shape)?;
     let dir = environment.dir.join("manual");
     prepare(environment, &dir, &values)?;

@@ -1,4 +1,5 @@
-# Exceptions when the scenario follows the manual. All other blocks of `sh` run as they are.
+# Exceptions when the scenario follows the manual. All other blocks of `sh` run, with the addresses, names,
+# versions and numbers of machines that `values` in manual.rs replaces.
 #
 # block   text that identifies the block
 # before  commands in one line that do what the text of the page asks the user to do
@@ -32,11 +33,10 @@
     before: >-
       mkdir backup;
       until [ "$(kubectl get machinesets --output name | wc -l)" = 1 ]; do sleep 1; done
-  # clusterctl paused the cluster during the backup. doctor exits with 1, because the webhooks have no pods here.
+  # clusterctl paused the cluster during the backup.
   - block: kubectl basalt doctor --all-namespaces
     before: >-
-      kubectl wait --for condition=Paused=False --timeout 5m dcsmachines,machines --all;
-      kubectl() { command kubectl "$@" || [ "$2-$?" = doctor-1 ]; }
+      kubectl wait --for condition=Paused=False --timeout 5m dcsmachines,machines --all
 - page: docs/upgrade.md
   exceptions:
   - block: curl --location

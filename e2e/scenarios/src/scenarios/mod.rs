@@ -17,6 +17,7 @@ mod permissions;
 mod placement;
 pub mod pod_network;
 pub mod qemu;
+mod released;
 mod remediation;
 mod self_hosted;
 pub mod steps;
@@ -99,6 +100,8 @@ enum Run {
     WrongVersion,
     /// Create with upstream's kubeadm providers, upgrade with ours, change back, move.
     Clusterctl,
+    /// Create with the last release, and upgrade its providers.
+    Released,
     /// Move a cluster that passes on the volume of a machine.
     MoveDuringHandover,
     /// Take over a cluster of the published DCS provider.
@@ -238,6 +241,11 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::VirtualAddress,
     },
     Scenario {
+        name: "the providers of the last release are upgraded",
+        clusters: &[(18, 3, 1, BootFormat::Ignition)],
+        run: Run::Released,
+    },
+    Scenario {
         name: "killed at one effect per cluster",
         clusters: &[(8, 1, 1, BootFormat::Ignition)],
         run: Run::SingleCrashes,
@@ -323,7 +331,7 @@ async fn start(
     let shapes = balanced.flat_map(|scenario| scenario.shapes(&version, network));
     let balancers = shapes.map(|shape| shape.balancer()).chain([manual::balancer(network)]).collect();
     let mut inventory = site::default_inventory(&inputs.binaries).await?;
-    for other in [fleet::patch_after(&version)?, upgrade::previous_version()?, version] {
+    for other in [fleet::patch_after(&version)?, upgrade::previous_version()?, version, released::IMAGE.to_owned()] {
         fleet::add_image(&mut inventory, &other)?;
     }
     placement::add_compute_clusters(&mut inventory)?;
@@ -339,7 +347,7 @@ impl Scenario {
             Run::Clusterctl | Run::MoveDuringHandover | Run::Remediation | Run::Manual | Run::Flavors => {
                 guests == Guests::Memory
             }
-            Run::GitOps | Run::Mistakes => guests == Guests::Memory,
+            Run::GitOps | Run::Mistakes | Run::Released => guests == Guests::Memory,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
             _ => guests != Guests::Qemu,
@@ -359,7 +367,7 @@ impl Scenario {
     /// Whether a scenario takes too long for CI. Sandbox guests run only what depends on real nodes.
     fn needs_soak(&self, guests: Guests) -> bool {
         let needs_nodes = matches!(self.run, Run::Lifecycle | Run::Conformance | Run::DefaultTemplate);
-        self.run == Run::SingleCrashes || guests != Guests::Memory && !needs_nodes
+        matches!(self.run, Run::SingleCrashes | Run::Released) || guests != Guests::Memory && !needs_nodes
     }
 
     fn shapes(&self, version: &str, network: Network) -> Vec<Shape> {
@@ -420,6 +428,7 @@ impl Scenario {
             Run::GitOps => gitops::run(environment, &shapes[0], progress).await?,
             Run::Mistakes => mistakes::run(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
+            Run::Released => released::run(environment, &shapes[0], progress).await?,
             Run::Manual => manual::run(environment, progress).await?,
             Run::SelfHosted => self_hosted::run(environment, shapes, progress).await?,
             Run::VirtualAddress => virtual_address::run(environment, shapes, progress).await?,

@@ -3,9 +3,8 @@
 use std::{fs, mem, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use base64::{Engine, engine::general_purpose::STANDARD};
 use oci_image::{Compression, Image, Layer};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::process::Command;
 use xtask::{fleet::Managers, paths, progress::Progress, providers::PROVIDERS, repository::DEFAULT_REGISTRY};
 
@@ -123,7 +122,7 @@ async fn install(environment: &Environment, progress: &Progress) -> Result<()> {
     let management = &environment.management;
     management.apply(include_str!("../../manifests/cert-manager.yaml")).await?;
     environment.clusterctl.init(management, Managers::Basalt).await?;
-    issue_certificates(environment).await?;
+    management::add_ons::issue_certificates(&environment.management).await?;
     let mut wait = management.kubectl();
     wait.args(["wait", "deployment", "--all", "--all-namespaces", "--for=condition=Available", "--timeout=150s"]);
     if let Err(error) = process::output(&mut wait, None).await {
@@ -133,47 +132,6 @@ async fn install(environment: &Environment, progress: &Progress) -> Result<()> {
     }
     stage.done("");
     Ok(())
-}
-
-/// Does the work of cert-manager: creates the Secrets of its Certificates, and injects the authority into webhooks.
-async fn issue_certificates(environment: &Environment) -> Result<()> {
-    let management = &environment.management;
-    let list = async |kinds: &str| -> Result<Vec<Value>> {
-        let mut get = management.kubectl();
-        get.args(["get", kinds, "--all-namespaces", "--output=json"]);
-        let mut list: Value = serde_json::from_str(&process::output(&mut get, None).await?)?;
-        Ok(list["items"].as_array_mut().map(mem::take).unwrap_or_default())
-    };
-    let read = |path: PathBuf| fs::read(&path).with_context(|| format!("cannot read {}", path.display()));
-    let authority = STANDARD.encode(read(management.pki.ca())?);
-    let [certificate, key] = ["tls.crt", "tls.key"].map(|file| read(management.pki.webhook_dir().join(file)));
-    let data = json!({"tls.crt": STANDARD.encode(certificate?), "tls.key": STANDARD.encode(key?)});
-    let mut changed = Vec::new();
-    for certificate in list("certificates.cert-manager.io").await? {
-        let metadata = json!({
-            "name": certificate["spec"]["secretName"], "namespace": certificate["metadata"]["namespace"],
-        });
-        changed.push(json!({
-            "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls", "metadata": metadata, "data": data,
-        }));
-    }
-    let kinds = "customresourcedefinitions,mutatingwebhookconfigurations,validatingwebhookconfigurations";
-    for mut object in list(kinds).await? {
-        if object["metadata"]["annotations"]["cert-manager.io/inject-ca-from"].is_null() {
-            continue;
-        }
-        if let Some(client) = object.pointer_mut("/spec/conversion/webhook/clientConfig") {
-            client["caBundle"] = json!(authority);
-        }
-        for webhook in object.get_mut("webhooks").and_then(Value::as_array_mut).into_iter().flatten() {
-            webhook["clientConfig"]["caBundle"] = json!(authority);
-        }
-        if let Some(metadata) = object["metadata"].as_object_mut() {
-            metadata.remove("resourceVersion");
-        }
-        changed.push(object);
-    }
-    management.apply(&manifests::list(&changed)).await
 }
 
 /// Moves a cluster to another management cluster, and continues with that one. Only marks change at the site.

@@ -59,7 +59,7 @@ pub async fn available_within(
         environment.check_processes()?;
         let cluster = clusters.get(&shape.name).await?;
         let machines = machines(environment, shape).await?;
-        let now = milestones(&cluster, &machines);
+        let now = milestones(&cluster, &machines, shape);
         if now != shown {
             progress.line(format!("    {:>6.1} s  {now}", started.elapsed().as_secs_f64()));
             stage.detail(&now);
@@ -136,24 +136,28 @@ pub async fn apply_as_user(environment: &Environment, objects: &[Value]) -> Resu
     process::output(&mut kubectl, Some(manifests::list(objects).as_bytes())).await.map(drop)
 }
 
-fn milestones(cluster: &Cluster, machines: &[Machine]) -> String {
-    let steps = [
-        ("InfrastructureReady", "infrastructure"),
-        ("ControlPlaneInitialized", "API server"),
-        ("RemoteConnectionProbe", "connection"),
-        ("ControlPlaneAvailable", "control plane"),
-        ("WorkersAvailable", "workers"),
+/// Describes how far the creation of a cluster is.
+fn milestones(cluster: &Cluster, machines: &[Machine], shape: &Shape) -> String {
+    let stages = [
+        ("InfrastructureReady", "logging in to the site"),
+        ("ControlPlaneInitialized", "starting the first API server"),
+        ("RemoteConnectionProbe", "connecting to the API server"),
     ];
-    let reached = steps.iter().filter(|(condition, _)| is_true(cluster.conditions(), condition));
-    let reached: Vec<&str> = reached.map(|(_, name)| *name).collect();
-    let mut phases: BTreeMap<&str, usize> = BTreeMap::new();
-    for machine in machines {
-        let phase = machine.status.as_ref().and_then(|status| status.phase.as_deref());
-        *phases.entry(phase.unwrap_or("Pending")).or_default() += 1;
-    }
+    let stage = stages.iter().find(|(condition, _)| !is_true(cluster.conditions(), condition));
+    let state = |machine: &Machine| match machine.status.as_ref().and_then(|status| status.phase.as_deref()) {
+        _ if is_available(machine) => None,
+        Some("Provisioning") => Some("getting a VM"),
+        Some("Provisioned") => Some("booting"),
+        Some("Running") => Some("waiting to be ready"),
+        Some("Deleting") => Some("being deleted"),
+        _ => Some("waiting for boot data"),
+    };
+    let mut states: BTreeMap<&str, usize> = BTreeMap::new();
+    machines.iter().filter_map(state).for_each(|state| *states.entry(state).or_default() += 1);
     let available = machines.iter().filter(|machine| is_available(machine)).count();
-    let phases: Vec<String> = phases.iter().map(|(phase, count)| format!("{count} {phase}")).collect();
-    format!("ready: [{}]  machines: [{}], {available} available", reached.join(", "), phases.join(", "))
+    let others: String = states.iter().map(|(state, count)| format!(", {count} {state}")).collect();
+    let stage = stage.map(|(_, text)| format!("{text}; ")).unwrap_or_default();
+    format!("{stage}{available} of {} machines available{others}", shape.control_plane + shape.workers)
 }
 
 /// Writes the kubeconfig of a workload cluster from its Secret to a file.
@@ -266,7 +270,7 @@ pub async fn delete_within(
     let deadline = Instant::now() + timeout;
     let clusters = tree::api(&environment.management.client, &shape.namespace, tree::CLUSTER);
     delete_object(environment, &clusters, &shape.name, deadline).await?;
-    // Cluster API does not own pools and templates. Persistent disks are deleted with their pool.
+    // Cluster API does not own pools and templates.
     for kind in [tree::POOL, tree::TEMPLATE] {
         let api = tree::api(&environment.management.client, &shape.namespace, kind);
         for object in api.list(&ListParams::default()).await?.items {

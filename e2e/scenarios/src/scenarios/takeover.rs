@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kube::{
     ResourceExt,
     api::{ListParams, Patch, PatchParams},
@@ -13,7 +13,7 @@ use tokio::process::Command;
 use xtask::progress::Progress;
 
 use super::steps;
-use crate::{cluster::Shape, environment::Environment, invariants, process, providers::DCS, tree, wait};
+use crate::{cluster::Shape, environment::Environment, flavor, invariants, process, providers::DCS, tree, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after the takeover in which the site must not change either.
@@ -30,6 +30,13 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
         let mut command = Command::new(environment.inputs.binaries.join("basalt-dcs-controller"));
         command.args(["takeover", "--namespace", &shape.namespace, "--kubeconfig"]);
         let output = command.arg(&environment.management.kubeconfig).output().await?;
+        let plan = String::from_utf8_lossy(&output.stdout);
+        ensure!(
+            !output.status.success() && plan.contains("encryption key"),
+            "the plan does not ask for the key:\n{plan}"
+        );
+        store_encryption_key(environment, &shape).await?;
+        let output = command.output().await?;
         let plan = String::from_utf8_lossy(&output.stdout);
         let is_complete = plan.matches("adopt VM").count() == 2 && plan.matches("claim entry").count() == 2;
         ensure!(output.status.success() && is_complete, "the plan is\n{plan}");
@@ -96,4 +103,15 @@ async fn restore_published_state(environment: &Environment, shape: &Shape) -> Re
         environment.site.request(Method::PUT, &path, &json!("")).await?;
     }
     Ok(())
+}
+
+/// Creates the Secret with the encryption configuration of the control plane machine, as the plan asks.
+async fn store_encryption_key(environment: &Environment, shape: &Shape) -> Result<()> {
+    let mut objects = shape.objects()?;
+    let mut files = flavor::kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array()).flatten();
+    let file = files.find(|file| file["path"] == "/etc/kubernetes/encryption-provider.conf");
+    let data = json!({"encryption-provider.conf": file.context("the manifests have no encryption key")?["content"]});
+    let metadata = json!({"name": format!("{}-encryption-provider", shape.name), "namespace": shape.namespace});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data});
+    environment.management.apply(&secret.to_string()).await
 }

@@ -1,5 +1,5 @@
-# Prefixes of crash points that the life of a cluster with one control plane machine and one worker does not reach, and
-# what would reach them.
+# Effects and single crash points that the life of a cluster with one control plane machine and one worker does not
+# reach, and what would reach them. Scaling reaches some of them, and the simulation others.
 
 adopt-machine: machines that are older than their control plane
 cluster-delete-rule: a rule needs two control plane machines
@@ -10,6 +10,7 @@ cluster-record-silence: an account that is locked
 create-certificates: the control plane provider creates them first
 delete-leftover: a machine that is deleted while it is created
 disks-adopt: volumes of VMs of old templates
+disks-create: the next process waits minutes for the volume; crashed with --soak
 disks-grow: a higher quantityGB
 disks-mark: a move, or volumes with wrong properties
 disks-remove-request: a request to delete or recreate a volume
@@ -25,6 +26,10 @@ machine-grow-disk: a system disk larger than the template's
 machine-mark: a move
 machine-move: a VM that the site did not create in its folder
 machine-next-attempt: a clone that failed
+machine-record-attached.after: the next process finds the medium in the drive
+machine-record-created.after: the next process finds the VM
+machine-record-deleting.after: the next process finds the VM deleted
+machine-record-detached.after: the next process finds an empty drive
 machine-record-detaching: a volume that others have attached
 machine-record-drive: a drive that accepts media only while the VM runs
 machine-record-growing: a system disk larger than the template's
@@ -33,17 +38,16 @@ machine-record-missing: a VM that was deleted at the site
 machine-record-moved: a VM that the site did not create in its folder
 machine-record-progress: a clone that takes minutes
 machine-record-reset: a guest that starts before its medium is attached
-machine-repair-address-claim: a restore without owners
-machine-reset: a guest that starts before its medium is attached
-machine-restart: a MachineHealthCheck that requests restarts
-machine-retain: a VM that is kept
-machine-warn: an error that a user must correct
-machine-record-attached.after: the next process finds the medium in the drive
-machine-record-created.after: the next process finds the VM
-machine-record-deleting.after: the next process finds the VM deleted
-machine-record-detached.after: the next process finds an empty drive
 machine-record-started.after: the next process finds a running VM
 machine-record-stopping.after: the next process finds a stopped VM
+machine-repair-address-claim: a restore without owners
+machine-reset: a guest that starts before its medium is attached
+machine-restart-begin: a MachineHealthCheck that requests restarts
+machine-restart-end: a MachineHealthCheck that requests restarts
+machine-restart-stopped: a MachineHealthCheck that requests restarts
+machine-retain-address-claim: a VM that is kept
+machine-retain-entry: a VM that is kept
+machine-warn: an error that a user must correct
 move-etcd-leader: a control plane that is scaled down
 own-data-secret: a data Secret without owner reference
 own-secret: Secrets that a user created
@@ -52,7 +56,10 @@ pool-record-claims.after: a crash at a machine's effect may end the process whil
 pool-release-retained: a VM that is kept
 pool-remove-request: a request to release an entry
 record-endpoint: the control plane provider writes it
-remediation: a MachineHealthCheck that requests restarts
+remediation-hand-over: a MachineHealthCheck that requests restarts
+remediation-request-restart: a MachineHealthCheck that requests restarts
+remediation-status: a MachineHealthCheck that requests restarts
+remediation-warn: a MachineHealthCheck that requests restarts
 remove-etcd-member: a control plane that is scaled down
 remove-stale-lock: a lock whose holder was deleted
 renew-kubeconfig: an old kubeconfig
@@ -63,9 +70,10 @@ template-own: a template whose owner reference was removed
 template-remove-finalizer: a template of the published provider
 vrm-adopt-volume: volumes of VMs of old templates
 vrm-change-rule: a rule needs two control plane machines
+vrm-create-volume: the next process waits minutes for the volume; crashed with --soak
 vrm-grow-disk: a system disk larger than the template's
-vrm-move: a VM that the site did not create in its folder
 vrm-mark-machine: a move
 vrm-mark-volume: a move, or volumes with wrong properties
+vrm-move: a VM that the site did not create in its folder
 vrm-reset: a guest that starts before its medium is attached
 write-kubeadm-config: a changed version

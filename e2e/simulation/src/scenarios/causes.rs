@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dcs_controller::requests::RECREATE_VOLUMES;
+use dcs_controller::records::requests::RECREATE_VOLUMES;
 use dcs_proto::{
     MachineError,
     error::{FOREIGN_MACHINE, Reason, STALE_PASSWORD, UPLOAD_DATASTORE, UPLOAD_HOST},

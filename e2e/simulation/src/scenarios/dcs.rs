@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use dcs_controller::{
     Concurrency,
-    ip_claims::{self, IpClaims},
+    records::ip_claims::{self, IpClaims},
     site::Sites,
 };
 use futures::FutureExt;
@@ -84,8 +84,10 @@ pub(super) fn start(world: &mut World) -> Arc<Site> {
         Arc::new(move |manager, network| {
             let sites = Sites::with_transport(site::transport(&connected, network));
             let workers = Concurrency { machines: 10, clusters: 4 };
-            let defaults =
-                dcs_controller::Defaults { stop_timeout: Duration::from_secs(300), load_balancer_image: None };
+            let defaults = dcs_controller::controllers::Defaults {
+                stop_timeout: Duration::from_secs(300),
+                load_balancer_image: None,
+            };
             dcs_controller::register(manager, &sites, workers, &defaults);
         }),
     );

@@ -4,22 +4,17 @@ pub mod codes;
 mod http;
 mod login;
 mod rate_limiter;
+mod read;
 mod trust;
+mod upload;
 pub mod wire;
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use dcs_proto::{
-    MachineError,
-    error::{Reason, UPLOAD_HOST},
-};
+use dcs_proto::{MachineError, error::Reason};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use secrecy::ExposeSecret;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -35,23 +30,15 @@ pub use http::{UNTRUSTED, authority, presented_certificate};
 pub use login::{Account, Grant, Login};
 pub use rate_limiter::Rate;
 use rate_limiter::RateLimiter;
+use read::CachedResponse;
 pub use trust::{Trust, certificates};
 
 /// API version of the first request. If the site does not support it, the client switches to another.
 const VERSION: &str = "8.1";
-/// Maximum number of items per page. VRM refuses larger pages.
-const PAGE_SIZE: usize = 100;
 /// Maximum number of concurrent calls per site.
 const MAX_CONCURRENT: usize = 10;
 /// Maximum time that a call waits while the site is overloaded. Beyond that, it fails and the caller retries.
 const MAX_DELAY: Duration = Duration::from_secs(2);
-/// Time for which a cached response about templates, networks and the like is used. Machines are created in groups that
-/// need the same objects.
-const CACHE_LIFETIME: Duration = Duration::from_secs(5);
-/// Maximum number of cached responses. When it is reached, the cache is cleared.
-const MAX_CACHED: usize = 256;
-/// Maximum number of attempts to read a list that changes between its pages. The last result is used as it is.
-const LIST_ATTEMPTS: u32 = 4;
 
 /// Effect of a call on the site. It determines how a lost response is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,12 +59,6 @@ pub struct Vrm {
     rate_limiter: Mutex<RateLimiter>,
     metrics: SiteMetrics,
     cache: Mutex<HashMap<String, Arc<AsyncMutex<Option<CachedResponse>>>>>,
-}
-
-/// Cached response.
-struct CachedResponse {
-    at: Instant,
-    value: Value,
 }
 
 impl Vrm {
@@ -133,108 +114,6 @@ impl Vrm {
         self.login.state()
     }
 
-    /// Reads a document.
-    pub async fn get<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, MachineError> {
-        let value = self.call(Method::GET, path, query, None, Effect::Read).await?;
-        decode(path, value)
-    }
-
-    /// Reads all pages of a list, without duplicates. Reads the list again if its length changed between two pages:
-    /// deleting an item moves others to pages that were already read, and existing objects would seem to be missing.
-    pub async fn list<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: &[(&str, &str)],
-        items: &str,
-    ) -> Result<Vec<T>, MachineError> {
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            let (all, changed) = self.pages(path, query, items).await?;
-            if !changed || tries >= LIST_ATTEMPTS {
-                return all.into_iter().map(|item| decode(path, item)).collect();
-            }
-        }
-    }
-
-    /// Reads all pages of a list once. Also returns whether its length changed between two pages.
-    async fn pages(&self, path: &str, query: &[(&str, &str)], items: &str) -> Result<(Vec<Value>, bool), MachineError> {
-        let (mut all, mut known) = (Vec::new(), HashSet::new());
-        let (mut offset, mut first_total) = (0, None);
-        let mut changed = false;
-        loop {
-            let (limit, from) = (PAGE_SIZE.to_string(), offset.to_string());
-            let mut query = query.to_vec();
-            query.extend([("limit", limit.as_str()), ("offset", from.as_str())]);
-            let mut page = self.call(Method::GET, path, &query, None, Effect::Read).await?;
-            let total = page["total"].as_u64().and_then(|total| usize::try_from(total).ok());
-            changed |= first_total.is_some_and(|first| first != total);
-            first_total.get_or_insert(total);
-            let found = match page.get_mut(items).map(Value::take) {
-                Some(Value::Array(found)) => found.into_iter().filter(|item| !item.is_null()).collect::<Vec<_>>(),
-                Some(Value::Null) => Vec::new(),
-                _ if total == Some(0) => Vec::new(),
-                _ => {
-                    let message = format!("the response to {path} is invalid: it has no list {items:?}");
-                    return Err(MachineError::new(Reason::Unsupported, message));
-                }
-            };
-            let (count, before) = (found.len(), all.len());
-            for item in found {
-                let urn = item["urn"].as_str().unwrap_or_default();
-                if urn.is_empty() || known.insert(urn.to_owned()) {
-                    all.push(item);
-                }
-            }
-            offset += count;
-            // Lists without paging return the same items for every offset.
-            let exhausted = count == 0 || all.len() == before;
-            if exhausted || total.map_or(count < PAGE_SIZE, |total| offset >= total) {
-                return Ok((all, changed));
-            }
-        }
-    }
-
-    /// Reads a document that rarely changes, such as a template or a network. The response is cached for a few seconds
-    /// and shared between callers. Do not use it for VMs and volumes.
-    pub async fn get_cached<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, MachineError> {
-        let read = self.call(Method::GET, path, query, None, Effect::Read);
-        decode(path, self.read_cached(format!("{path}?{query:?}"), read).await?)
-    }
-
-    /// Like [`Vrm::list`], with the cache of [`Vrm::get_cached`].
-    pub async fn list_cached<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: &[(&str, &str)],
-        items: &str,
-    ) -> Result<Vec<T>, MachineError> {
-        let read = async { self.list(path, query, items).await.map(Value::Array) };
-        decode(path, self.read_cached(format!("{path}?{query:?}#{items}"), read).await?)
-    }
-
-    /// Returns a cached response, or reads a new one. Concurrent callers wait for the same request.
-    async fn read_cached(
-        &self,
-        name: String,
-        read: impl Future<Output = Result<Value, MachineError>>,
-    ) -> Result<Value, MachineError> {
-        let slot = {
-            let mut cache = self.cache.lock();
-            if cache.len() >= MAX_CACHED {
-                cache.clear();
-            }
-            Arc::clone(cache.entry(name).or_default())
-        };
-        let mut known = slot.lock().await;
-        if let Some(response) = known.as_ref().filter(|response| response.at.elapsed() < CACHE_LIFETIME) {
-            return Ok(response.value.clone());
-        }
-        let value = read.await?;
-        *known = Some(CachedResponse { at: Instant::now(), value: value.clone() });
-        Ok(value)
-    }
-
     /// Sends a request that changes the site.
     pub async fn send<T: DeserializeOwned>(
         &self,
@@ -255,51 +134,6 @@ impl Vrm {
     pub async fn query<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, MachineError> {
         let value = self.call(Method::POST, path, &[], body, Effect::Read).await?;
         decode(path, value)
-    }
-
-    /// Uploads a file to the URL that the site returned, usually on one of its hosts. Authenticates with the token of
-    /// the upload ticket, never with that of the session.
-    pub async fn upload(&self, url: &str, token: &str, content: Vec<u8>) -> Result<(), MachineError> {
-        self.metrics.measure_call(&Method::PUT, "/upload", self.upload_to_host(url, token, content)).await
-    }
-
-    async fn upload_to_host(&self, url: &str, token: &str, content: Vec<u8>) -> Result<(), MachineError> {
-        const LIMIT: Duration = Duration::from_secs(300);
-        let url = self.base.join(url).map_err(|error| {
-            MachineError::new(Reason::Unsupported, format!("the site returned an invalid upload URL: {error}"))
-        })?;
-        let host =
-            format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
-        let content = bytes::Bytes::from(content);
-        let send = async |method: Method| {
-            let mut request = self.http.request(method, url.clone()).timeout(LIMIT);
-            if !token.is_empty() {
-                request = request.header("X-Auth-Token", token);
-            }
-            let request = request.header("Content-Type", "application/octet-stream").body(content.clone());
-            let sent = request.send().await;
-            sent.map_err(|error| http::unreachable(&format!("host {host}"), &error).about(UPLOAD_HOST, &host))
-        };
-        let mut sent = send(Method::PUT).await?;
-        if sent.status() == StatusCode::METHOD_NOT_ALLOWED {
-            sent = send(Method::POST).await?;
-        }
-        let status = sent.status();
-        if status.is_success() {
-            return Ok(());
-        }
-        let text = sent.text().await.unwrap_or_default();
-        let text: String = text.chars().take(200).collect();
-        let text = if token.is_empty() { text } else { text.replace(token, "(secret)") };
-        let message = format!("host {host} refused the upload with {status}: {text}");
-        Err(MachineError::new(Reason::Unreachable, message).about(UPLOAD_HOST, host))
-    }
-
-    /// Checks that a host can be reached for uploads and that its certificate is trusted. Any HTTP response is a success.
-    pub async fn connect_to_host(&self, address: &str, port: u16) -> Result<(), MachineError> {
-        let host = authority(address, port);
-        let answer = self.http.get(format!("{}://{host}/", self.base.scheme())).send().await;
-        answer.map(drop).map_err(|error| http::unreachable(&format!("host {host}"), &error))
     }
 
     /// Returns the time of the site with a precision of one second, if its responses contain it.

@@ -220,3 +220,9 @@ pub struct ControlPlaneHAMember {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vm_urn: Option<String>,
 }
+
+/// Returns the virtual IP address of a cluster with an internal load balancer.
+pub fn virtual_address(cluster: &DCSCluster) -> Option<&str> {
+    let balancer = &cluster.spec.control_plane_load_balancer;
+    (balancer.type_ == LoadBalancerType::Internal).then_some(balancer.host.as_str())
+}

@@ -7,13 +7,14 @@
 
 pub mod cluster;
 pub mod cluster_template;
+pub mod condition_types;
 pub mod crd;
 pub mod machine;
 pub mod pool;
 pub mod remediation;
 mod schema;
+pub mod sequence;
 pub mod template;
-pub mod validation;
 
 use cluster_api::conditions::{
     ConditionUpdate,

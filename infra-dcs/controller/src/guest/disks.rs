@@ -9,10 +9,7 @@
 use dcs_proto::v1;
 
 use super::shell::{fill, quoted};
-use crate::{
-    api::{machine::DiskSpec, pool::PersistentDisk},
-    disks::sequence,
-};
+use crate::api::{machine::DiskSpec, pool::PersistentDisk, sequence::sequence};
 
 const SCRIPT: &str = include_str!("disk-setup.sh");
 /// File system of disks that have a mount point but no format.

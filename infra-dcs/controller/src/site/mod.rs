@@ -4,8 +4,10 @@
 //! unavailable, calls fail at once and a single probe checks whether it has recovered; see `circuit_breaker`.
 
 mod circuit_breaker;
+pub mod credentials;
 mod fair_reconciler;
 mod queries;
+pub mod request;
 
 use std::{
     collections::HashMap,
@@ -37,7 +39,7 @@ use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 use circuit_breaker::CircuitBreaker;
 pub use fair_reconciler::{DeferredEnqueuer, FairReconciler};
 
-use crate::{api::DCSCluster, credentials};
+use crate::api::DCSCluster;
 
 /// Timeout of a call.
 const CALL: Duration = Duration::from_secs(30);

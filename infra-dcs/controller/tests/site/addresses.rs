@@ -2,8 +2,8 @@
 
 use cluster_api::ipam::{GROUP, IPAddress, IPAddressClaim};
 use dcs_controller::{
-    api::{self, ADDRESS_CLAIM_FINALIZER, DCSMachine},
-    machine::{MachineRecord, types},
+    api::{self, ADDRESS_CLAIM_FINALIZER, DCSMachine, condition_types},
+    records::machine::MachineRecord,
 };
 use dcs_proto::{MachineError, error::Reason};
 use serde_json::json;
@@ -21,7 +21,7 @@ async fn machine_gets_its_address_from_an_ipam_provider() {
         let world = &world;
         move || {
             let status = world.get::<DCSMachine>("m")?.status?;
-            let reason = api::condition(&status.conditions, types::CLAIMED)?.reason.clone();
+            let reason = api::condition(&status.conditions, condition_types::CLAIMED)?.reason.clone();
             reason.filter(|reason| reason == expected)
         }
     };

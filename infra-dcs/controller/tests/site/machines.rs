@@ -5,8 +5,8 @@ use cluster_api::{
     v1beta2::{Cluster, Machine},
 };
 use dcs_controller::{
-    api::{self, DCSCluster, DCSMachine},
-    machine::{MachineRecord, record::Placement, types},
+    api::{self, DCSCluster, DCSMachine, condition_types},
+    records::machine::{MachineRecord, Placement},
 };
 use dcs_proto::{MachineError, error::Reason, v1};
 use k8s_openapi::api::core::v1::Secret;
@@ -115,7 +115,7 @@ async fn lost_encryption_key_of_an_initialized_cluster_is_reported_and_not_repla
     world.start();
     let reported = || {
         let machine = world.get::<DCSMachine>("m")?;
-        api::condition(&machine.status.as_ref()?.conditions, types::MEDIA)?.reason.clone()
+        api::condition(&machine.status.as_ref()?.conditions, condition_types::MEDIA)?.reason.clone()
     };
     assert_eq!(world.until("reported", reported).await, "EncryptionKeyMissing");
     assert!(world.get::<Secret>("c-encryption-provider").is_none());

@@ -3,7 +3,7 @@
 use cluster_api::{labels, v1beta2::Cluster};
 use dcs_controller::{
     api::{self, DCSIpHostnamePool, DCSMachine},
-    ip_claims::{IpClaim, IpClaims},
+    records::ip_claims::{IpClaim, IpClaims},
 };
 use dcs_proto::{MachineError, error::Reason};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_api::labels;
 use dcs_controller::{
     api::{self, DCSCluster, DCSMachine},
-    machine::record::Placement,
+    records::machine::Placement,
 };
 use dcs_proto::{MachineError, error::Reason, v1};
 use serde_json::{Value, json};

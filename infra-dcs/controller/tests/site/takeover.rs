@@ -9,7 +9,7 @@ use cluster_api::{
 };
 use dcs_controller::{
     api::{self, DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate},
-    disks::record,
+    records::disks,
     takeover,
 };
 use dcs_proto::v1::{self, PowerState};
@@ -119,8 +119,8 @@ fn volume(machine: &str, vm: Option<String>) -> v1::Volume {
     }
 }
 
-fn disk(world: &World, ip: &str) -> record::DiskRecord {
-    record::from_pool(&world.get("pool").unwrap()).unwrap()[&record::DiskKey::new(ip, 0)].clone()
+fn disk(world: &World, ip: &str) -> disks::DiskRecord {
+    disks::from_pool(&world.get("pool").unwrap()).unwrap()[&disks::DiskKey::new(ip, 0)].clone()
 }
 
 /// Waits until the provider has taken over all objects.

@@ -7,10 +7,13 @@ use cluster_api::{
     v1beta2::{Cluster, Machine},
 };
 use dcs_controller::{
-    Concurrency, Defaults, IDENTITY,
+    Concurrency, IDENTITY,
     api::{self, DCSCluster, DCSIpHostnamePool, DCSMachine},
-    ip_claims::{self, IpClaims},
-    machine::record,
+    controllers::Defaults,
+    records::{
+        ip_claims::{self, IpClaims},
+        machine,
+    },
     register,
 };
 use k8s_openapi::api::{core::v1::Secret, events::v1::Event};
@@ -150,7 +153,7 @@ impl World {
         self.create::<DCSMachine>(json!({
             "metadata": {
                 "name": name, "labels": {labels::CLUSTER_NAME: "c"}, "finalizers": [api::MACHINE_FINALIZER],
-                "ownerReferences": [owner("Machine", name)], "annotations": {record::ANNOTATION: record.to_string()},
+                "ownerReferences": [owner("Machine", name)], "annotations": {machine::ANNOTATION: record.to_string()},
             },
             "spec": {"vmTemplateName": "t", "ipHostPoolRef": {"name": "pool"},
                 "vmConfig": {"dcsMachineCpuSpec": {"quantity": 4}, "dcsMachineMemorySpec": {"quantity": 8192},

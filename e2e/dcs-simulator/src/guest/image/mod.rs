@@ -27,6 +27,8 @@ mod programs;
 mod root;
 pub mod store;
 
+pub use root::ensure_base;
+
 /// Required programs of the toolchain.
 const BINARIES: &[&str] = &[
     "containerd",
@@ -129,7 +131,7 @@ pub fn build(args: &BuildArgs) -> Result<PathBuf> {
         if !rustix::process::geteuid().is_root() {
             bail!("building a guest image requires root");
         }
-        let base = root::ensure_base(&cache, args.mirror.as_deref())?;
+        let base = ensure_base(&cache, args.mirror.as_deref())?;
         let staging = cache.join(format!("{key}.partial"));
         root::remove(&staging)?;
         fs::create_dir_all(&staging)?;

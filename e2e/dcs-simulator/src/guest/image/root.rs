@@ -86,6 +86,7 @@ pub fn ensure_base(cache: &Path, mirror: Option<&str>) -> Result<PathBuf> {
     }
     let staging = base.with_extension("partial");
     remove(&staging)?;
+    fs::create_dir_all(cache).with_context(|| format!("cannot create {}", cache.display()))?;
     with_progress("debootstrap", || debootstrap(&staging, mirror))?;
     fs::rename(&staging, &base)?;
     Ok(base)

@@ -1,6 +1,10 @@
-//! Control groups (version 1) of VMs. They limit CPU and memory, and identify the processes of a VM.
+//! Control groups of VMs. They limit CPU and memory, and identify the processes of a VM.
 //!
-//! The groups are below those of the simulator. Their paths are saved, because `exec` and `clean` run in other groups.
+//! In version 1, the groups are below those of the simulator. Their paths are saved, because `exec` and `clean` run in
+//! other groups.
+//!
+//! In version 2, a group with processes cannot pass controllers on. So the groups are below the root, and that of a VM
+//! has two: [`GUEST`] for its systemd, and [`HELPERS`] for the processes that start or enter it.
 
 use std::{
     collections::BTreeSet,
@@ -13,37 +17,37 @@ use std::{
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
+use xtask::host::{self, CGROUPS, CONTROLLERS};
 
-const MOUNT: &str = "/sys/fs/cgroup";
-
-/// Hierarchies that systemd, containerd and the kubelet require.
-const REQUIRED: &[&str] = &["cpu", "cpuacct", "cpuset", "devices", "freezer", "memory", "pids", "systemd"];
+/// Name of the only hierarchy of version 2.
+pub const V2: &str = "v2";
+/// Group that is the root of the control groups in a VM.
+pub const GUEST: &str = "guest";
+/// Group of the other processes of a VM.
+pub const HELPERS: &str = "helpers";
 
 /// A mounted hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hierarchy {
     /// Directory in `/sys/fs/cgroup`, such as `memory`.
     pub name: String,
-    /// Directory of this process's group.
+    /// Directory of the group that contains those of the site.
     own: PathBuf,
 }
 
 /// Returns the hierarchies of this process.
-pub fn hierarchies() -> io::Result<Vec<Hierarchy>> {
+fn hierarchies() -> io::Result<Vec<Hierarchy>> {
+    if host::has_cgroup_v2(Path::new(CGROUPS)) {
+        return Ok(vec![Hierarchy { name: V2.to_owned(), own: CGROUPS.into() }]);
+    }
     Ok(parse(&fs::read_to_string("/proc/self/cgroup")?)
         .into_iter()
         .map(|(name, path)| {
-            let own = Path::new(MOUNT).join(&name).join(path.trim_start_matches('/'));
+            let own = Path::new(CGROUPS).join(&name).join(path.trim_start_matches('/'));
             Hierarchy { name, own }
         })
         .filter(|hierarchy| hierarchy.own.is_dir())
         .collect())
-}
-
-/// Returns required hierarchies that are missing.
-pub fn missing(present: &[Hierarchy]) -> Vec<&'static str> {
-    let is_present = |name: &str| present.iter().any(|hierarchy| hierarchy.name.split(',').any(|part| part == name));
-    REQUIRED.iter().copied().filter(|name| !is_present(name)).collect()
 }
 
 /// Parses names and paths in `/proc/<pid>/cgroup`.
@@ -95,13 +99,10 @@ impl SiteGroups {
         let path = data_dir.canonicalize()?;
         let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, path.as_os_str().as_encoded_bytes());
         let name = format!("basalt-dcs-{}", hex::encode(&digest.as_ref()[..4]));
-        let hierarchies = hierarchies()?;
-        if let Some(missing) = missing(&hierarchies).first() {
-            return Err(io::Error::other(format!(
-                "hierarchy `{missing}` is not mounted below {MOUNT}; `ip netns exec` hides it, so use `nsenter --net`"
-            )));
+        if let Some(problem) = host::cgroup_problems(Path::new(CGROUPS)).first() {
+            return Err(io::Error::other(format!("{problem}; `ip netns exec` hides cgroups, so use `nsenter --net`")));
         }
-        Ok(Self { hierarchies, name })
+        Ok(Self { hierarchies: hierarchies()?, name })
     }
 
     /// Returns the names of the hierarchies.
@@ -126,6 +127,17 @@ impl SiteGroups {
             }
             fs::create_dir_all(&group).with_context(|| name(&group))?;
             let limits = match hierarchy.name.as_str() {
+                V2 => {
+                    let controllers: String = CONTROLLERS.iter().map(|name| format!("+{name} ")).collect();
+                    for parent in [&hierarchy.own, &site, &group] {
+                        fs::write(parent.join("cgroup.subtree_control"), &controllers).with_context(|| name(parent))?;
+                    }
+                    for leaf in [GUEST, HELPERS] {
+                        fs::create_dir_all(group.join(leaf)).with_context(|| name(&group))?;
+                    }
+                    // The period is 100,000 microseconds.
+                    vec![("cpu.max", u64::from(cpus) * 100_000), ("memory.max", memory_mb << 20)]
+                }
                 "cpu" | "cpu,cpuacct" => {
                     vec![("cpu.cfs_period_us", 100_000), ("cpu.cfs_quota_us", u64::from(cpus) * 100_000)]
                 }
@@ -166,7 +178,7 @@ impl SiteGroups {
 
     /// Moves this process to the groups of a VM, so that it ends with the VM.
     pub fn join(&self, id: &str) -> io::Result<()> {
-        self.groups(id).try_for_each(|group| fs::write(group.join("cgroup.procs"), "0"))
+        self.groups(id).try_for_each(|group| join(&group))
     }
 
     /// Kills all processes of a VM and removes its groups. Blocks. Returns the number of killed processes.
@@ -199,6 +211,12 @@ impl SiteGroups {
     fn groups(&self, id: &str) -> impl Iterator<Item = PathBuf> {
         self.hierarchies.iter().map(move |hierarchy| hierarchy.own.join(&self.name).join(id))
     }
+}
+
+/// Moves this process to one group of a VM.
+pub fn join(group: &Path) -> io::Result<()> {
+    let helpers = group.join(HELPERS);
+    fs::write(if helpers.is_dir() { &helpers } else { group }.join("cgroup.procs"), "0")
 }
 
 fn processes(group: &Path) -> Vec<i32> {

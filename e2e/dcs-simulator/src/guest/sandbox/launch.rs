@@ -26,6 +26,7 @@ use rustix::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    cgroup,
     disk::{Device, LOOP_MAJOR},
     first_boot::{self, Medium},
 };
@@ -85,6 +86,10 @@ pub struct Launch {
 }
 
 impl Launch {
+    fn has_cgroup_v2(&self) -> bool {
+        self.hierarchies == [cgroup::V2]
+    }
+
     /// Reads the settings from the directory of a VM.
     pub fn read(vm_dir: &Path) -> Result<Self> {
         let path = vm_dir.join(LAUNCH);
@@ -97,15 +102,18 @@ impl Launch {
 pub fn enter(vm_dir: &Path) -> Result<()> {
     let launch = Launch::read(vm_dir)?;
     for group in &launch.groups {
-        fs::write(group.join("cgroup.procs"), "0").with_context(|| format!("cannot join {}", group.display()))?;
+        cgroup::join(group).with_context(|| format!("cannot join {}", group.display()))?;
     }
-    let error = Command::new("unshare")
-        .args(["--net", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--propagation", "private"])
-        .args(["--fork", "--kill-child", "--"])
-        .arg(std::env::current_exe()?)
-        .arg("guest-init")
-        .arg(vm_dir)
-        .exec();
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--net", "--mount", "--uts", "--ipc", "--pid", "--propagation", "private", "--fork", "--kill-child"]);
+    match launch.groups.first().filter(|_| launch.has_cgroup_v2()) {
+        // `unshare` must not remain in the group of systemd, which could then pass no controllers on.
+        Some(group) => unshare
+            .args(["--", "sh", "-c", r#"echo 0 > "$0/cgroup.procs" && exec unshare --cgroup -- "$@""#])
+            .arg(group.join(cgroup::GUEST)),
+        None => unshare.args(["--cgroup", "--"]),
+    };
+    let error = unshare.arg(std::env::current_exe()?).arg("guest-init").arg(vm_dir).exec();
     Err(error).context("cannot start unshare (package util-linux)")
 }
 
@@ -216,6 +224,9 @@ fn mount_kernel(launch: &Launch, vm_dir: &Path, root: &Path) -> Result<()> {
     }
 
     let groups = root.join("sys/fs/cgroup");
+    if launch.has_cgroup_v2() {
+        return file_system("cgroup2", &groups, safe, "");
+    }
     mount("tmpfs", &groups, "tmpfs", MountFlags::empty(), Some(c"mode=755"))?;
     for name in &launch.hierarchies {
         let (kind, data) = match name.as_str() {

@@ -43,7 +43,6 @@ pub mod exec;
 mod first_boot;
 pub mod launch;
 pub(super) mod network;
-pub mod probe;
 mod system_disk;
 mod tools;
 

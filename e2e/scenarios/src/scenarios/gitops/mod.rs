@@ -6,7 +6,7 @@ mod flux;
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use dcs_controller::requests::RELEASE_ENTRIES;
+use dcs_controller::records::requests::RELEASE_ENTRIES;
 use kube::{
     ResourceExt,
     api::{Patch, PatchParams},

@@ -15,7 +15,7 @@ fn violated_rule(action: impl FnOnce(&World, &Site)) -> Option<&'static str> {
             let metadata = json!({"name": name, "finalizers": [MACHINE_FINALIZER]});
             world.user.create(DCS_MACHINE, json!({"metadata": metadata, "spec": spec}));
         }
-        let claims = json!({dcs_controller::ip_claims::ANNOTATION: "{\"10.0.0.5\": {}}"});
+        let claims = json!({dcs_controller::records::ip_claims::ANNOTATION: "{\"10.0.0.5\": {}}"});
         let finalizers = [dcs_controller::api::POOL_FINALIZER];
         let metadata = json!({"name": "pool", "finalizers": finalizers, "annotations": claims});
         world.user.create(DCS_POOL, json!({"metadata": metadata, "spec": {"pool": []}}));

@@ -1,6 +1,6 @@
 //! Volumes that survive VMs.
 
-use dcs_controller::{api::POOL_FINALIZER, ip_claims};
+use dcs_controller::{api::POOL_FINALIZER, records::ip_claims};
 use dcs_proto::{
     MachineError,
     error::Reason,

@@ -1,7 +1,7 @@
 //! Checks of control planes.
 
 use cluster_api::labels::CLONED_FROM_NAME;
-use controlplane_kubeadm::controlplane::names::FINALIZER;
+use controlplane_kubeadm::api::names::FINALIZER;
 use serde_json::Value;
 
 use super::TIMEOUT;

@@ -7,7 +7,7 @@ use std::sync::{
 };
 
 use cluster_api::labels::PRE_TERMINATE_HOOK;
-use dcs_controller::requests::{DELETE_VOLUMES, RELEASE_ENTRIES};
+use dcs_controller::records::requests::{DELETE_VOLUMES, RELEASE_ENTRIES};
 use futures::FutureExt;
 use kube_model::Propagation;
 use serde_json::{Value, json};
@@ -272,7 +272,8 @@ async fn retain_vm(user: &User<'_>, state: &State) -> Done {
     request(ip);
     let is_served = || {
         let pool = user.world.user.get(DCS_POOL, "pool").unwrap_or_default();
-        let served = pool["metadata"]["annotations"][dcs_controller::requests::SERVED].as_str().unwrap_or_default();
+        let served =
+            pool["metadata"]["annotations"][dcs_controller::records::requests::SERVED].as_str().unwrap_or_default();
         if served.contains(&format!("\"{ip}\"")) { Ok(()) } else { Err("the request is not served".to_owned()) }
     };
     user.world.wait_until("advice", TIMEOUT, is_served).await?;

@@ -1,6 +1,6 @@
-//! Runs the boot scripts with real file systems and NICs. The tests need root, and are skipped without it.
+//! Runs the boot scripts with real file systems and NICs. The tier `node` runs these tests, which need root.
 
-use std::{io::ErrorKind, process::Command};
+use std::process::Command;
 
 use rstest::rstest;
 
@@ -10,14 +10,9 @@ const MACHINE: &str = include_str!("machine.sh");
 
 /// Runs steps in which the functions of `machine.sh` are available.
 fn check(script: &str, steps: &str) {
-    let in_namespaces = |arguments: &[&str]| {
-        Command::new("unshare").args(["--mount", "--net", "--propagation", "private"]).args(arguments).output()
-    };
-    if !in_namespaces(&["losetup", "--find"]).is_ok_and(|probe| probe.status.success()) {
-        eprintln!("SKIPPED: namespaces and loop devices are not available");
-        return;
-    }
-    let run = in_namespaces(&["bash", "-c", MACHINE, "machine", script, steps]).unwrap();
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--mount", "--net", "--propagation", "private", "bash", "-c", MACHINE, "machine", script, steps]);
+    let run = unshare.output().unwrap();
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&[run.stdout, run.stderr].concat()));
 }
 
@@ -83,6 +78,7 @@ fn raw(sequence: u32) -> Disk {
     vec![own(2, "/var/a/b"), own(3, "/var/a")],
     "disk vdb 1; disk vdc 1; run; [ $(stat -c %d /var/a) != $(stat -c %d /var/a/b) ]"
 )]
+#[ignore = "needs root; the node tier runs it"]
 fn identifies_disks(#[case] disks: Vec<Disk>, #[case] steps: &str) {
     check(&disks::script("i", &disks).unwrap(), steps);
 }
@@ -114,6 +110,7 @@ fn identifies_disks(#[case] disks: Vec<Disk>, #[case] steps: &str) {
 )]
 #[case::unknown_content(vec![own(2, "/var/a")], "disk vdb 1; stub blkid 'exit 8'", "cannot determine")]
 #[case::missing_mkfs(vec![Disk { format: Some("none".into()), ..own(2, "/var/a") }], "disk vdb 1", "no mkfs.none")]
+#[ignore = "needs root; the node tier runs it"]
 fn refuses_without_writing(#[case] disks: Vec<Disk>, #[case] machine: &str, #[case] message: &str) {
     check(&disks::script("i", &disks).unwrap(), &format!("{machine}; refuses '{message}'"));
 }
@@ -137,6 +134,7 @@ fn refuses_without_writing(#[case] disks: Vec<Disk>, #[case] machine: &str, #[ca
 #[case::killed_after_mounting(
     "stub rmdir 'kill -9 $PPID'; run || true; rm /run/bin/rmdir; run; [ $(grep -c ^UUID /etc/fstab) = 2 ]"
 )]
+#[ignore = "needs root; the node tier runs it"]
 fn moves_containerd_to_its_disk(#[case] steps: &str) {
     let script = disks::script("i", &[own(2, "/var/lib/containerd"), wiped(3)]).unwrap();
     let machine = "disk vdb 1; disk vdc 1; filled vdc stale; touch /run/active/containerd.service
@@ -145,6 +143,7 @@ fn moves_containerd_to_its_disk(#[case] steps: &str) {
 }
 
 #[test]
+#[ignore = "needs root; the node tier runs it"]
 fn waits_for_address_and_names_its_nic() {
     let script = network::script("node-1", &network::nics(&network(), &attached()).unwrap()).unwrap();
     let steps = "ip link add ens3 type veth peer name other; ip link set ens3 up; ip link set other up
@@ -157,14 +156,13 @@ fn waits_for_address_and_names_its_nic() {
 }
 
 #[test]
+#[ignore = "needs shellcheck; the node tier runs it"]
 fn generates_scripts_that_shellcheck_accepts() {
     let address = network::script("node-1", &network::nics(&network(), &[]).unwrap()).unwrap();
     for script in [disks::script("i", &template_disks()).unwrap(), address, MACHINE.to_owned()] {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, script).unwrap();
-        match Command::new("shellcheck").arg(file.path()).output() {
-            Err(error) if error.kind() == ErrorKind::NotFound => eprintln!("SKIPPED: shellcheck is not installed"),
-            checked => assert_eq!(String::from_utf8_lossy(&checked.unwrap().stdout), ""),
-        }
+        let checked = Command::new("shellcheck").arg(file.path()).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&checked.stdout), "");
     }
 }

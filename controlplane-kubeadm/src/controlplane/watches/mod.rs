@@ -1,0 +1,190 @@
+//! Registers the controller, and maps watch events of other objects to the control plane that they affect.
+
+mod metadata_poller;
+
+use std::sync::Arc;
+
+use cluster_api::{
+    labels::CLUSTER_NAME,
+    owner,
+    v1beta2::{Cluster, GROUP, Machine},
+};
+use kube::ResourceExt;
+use kubeadm::api::v1beta2::KubeadmConfig;
+use manager::{Informer, Manager, ObjectKey};
+use parking_lot::Mutex;
+
+use self::metadata_poller::MetadataPoller;
+use super::{
+    ControlPlaneReconciler, Settings,
+    act::{Actor, secrets::ClusterSecrets},
+    observe::{BY_CLUSTER, Caches},
+};
+use crate::{
+    api::v1beta2::KubeadmControlPlane,
+    external_objects::ExternalObjects,
+    workload::{PodConnector, WorkloadWatcher},
+};
+
+/// Registers the controller with a manager and returns its caches of control planes and Clusters.
+pub fn register(
+    manager: &mut Manager,
+    settings: Settings,
+    pods: Arc<dyn PodConnector>,
+) -> (Informer<KubeadmControlPlane>, Informer<Cluster>) {
+    let caches = Caches {
+        control_planes: manager.informer(Informer::default()),
+        clusters: manager.informer(Informer::default()),
+        machines: manager.informer(Informer::default().index(BY_CLUSTER, by_cluster)),
+        configs: manager.informer(Informer::default()),
+    };
+    let external_objects = Arc::new(ExternalObjects::new(manager.client(), manager.clock()));
+    let watcher = WorkloadWatcher::default();
+    let reconciler = ControlPlaneReconciler {
+        caches: caches.clone(),
+        actor: Actor::new(manager.writer(), Arc::clone(&external_objects), pods),
+        external_objects: Arc::clone(&external_objects),
+        secrets: ClusterSecrets::new(manager, settings.etcd),
+        workload: manager.workload(),
+        watcher: watcher.clone(),
+        clock: manager.clock(),
+        random: manager.random(),
+        events: manager.events(),
+        grace_period: settings.grace_period,
+        retained: Mutex::default(),
+    };
+    let Caches { control_planes, clusters, machines, configs } = caches.clone();
+    let of_machine = caches.clone();
+    let enqueuer = manager
+        .controller("kubeadmcontrolplane", &control_planes, reconciler, settings.concurrency)
+        .watches(&clusters, map_cluster)
+        .watches(&machines, move |old, new| map_machine(&of_machine, old, new))
+        .watches(&configs, move |old, new| map_config(&caches, old, new))
+        .enqueuer();
+    MetadataPoller::register(manager, &control_planes, external_objects, enqueuer.clone());
+    watcher.on_change(move |key| enqueuer.enqueue(key));
+    (control_planes, clusters)
+}
+
+/// Returns the value of a Machine in the index [`BY_CLUSTER`].
+fn by_cluster(machine: &Machine) -> Vec<String> {
+    let cluster = machine.labels().get(CLUSTER_NAME).unwrap_or(&machine.spec.cluster_name);
+    vec![ObjectKey::new(machine.namespace().unwrap_or_default(), cluster).to_string()]
+}
+
+/// Returns the control plane of a Cluster, if it is a KubeadmControlPlane.
+fn control_plane_of_cluster(cluster: &Cluster) -> Option<ObjectKey> {
+    let reference =
+        cluster.spec.control_plane_ref.as_ref().filter(|reference| reference.kind == "KubeadmControlPlane")?;
+    Some(ObjectKey::of(cluster).with_name(&reference.name))
+}
+
+/// Returns the control plane of a Cluster if a field changed that a decision depends on.
+fn map_cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
+    let Some(new) = new else { return Vec::new() };
+    let matters = old.is_none_or(|old| {
+        let domains = |cluster: &Cluster| cluster.status.as_ref().map(|status| status.failure_domains.clone());
+        old.spec != new.spec
+            || old.is_infrastructure_provisioned() != new.is_infrastructure_provisioned()
+            || domains(old) != domains(new)
+            || old.metadata.annotations != new.metadata.annotations
+            || old.metadata.deletion_timestamp != new.metadata.deletion_timestamp
+    });
+    control_plane_of_cluster(new).filter(|_| matters).into_iter().collect()
+}
+
+fn control_plane_of_machine(caches: &Caches, machine: &Machine) -> Option<ObjectKey> {
+    let cluster = caches.clusters.get(&ObjectKey::of(machine).with_name(&machine.spec.cluster_name))?;
+    control_plane_of_cluster(&cluster)
+}
+
+/// Returns the control plane of a Machine's Cluster. Workers only matter to its deletion, which waits for them.
+fn map_machine(caches: &Caches, old: Option<&Machine>, new: Option<&Machine>) -> Vec<ObjectKey> {
+    let is_deleting =
+        |key: &ObjectKey| caches.control_planes.get(key).is_some_and(|it| it.metadata.deletion_timestamp.is_some());
+    let matters = |key: &ObjectKey| concerns_control_plane(old, new) || (new.is_none() && is_deleting(key));
+    new.or(old).and_then(|machine| control_plane_of_machine(caches, machine)).filter(matters).into_iter().collect()
+}
+
+fn concerns_control_plane(old: Option<&Machine>, new: Option<&Machine>) -> bool {
+    let is_controlled =
+        |machine: &Machine| owner::controller_of(&machine.metadata).is_some_and(|it| it.kind == "KubeadmControlPlane");
+    old.into_iter().chain(new).any(|machine| machine.is_control_plane() || is_controlled(machine))
+}
+
+/// Returns the control plane of a KubeadmConfig that arrived in the cache after its Machine had become a Node. The
+/// expiry of the certificates has yet to be recorded on it, and the next event may be far away.
+fn map_config(caches: &Caches, old: Option<&KubeadmConfig>, new: Option<&KubeadmConfig>) -> Vec<ObjectKey> {
+    let machine = machine_of_new_config(old, new).and_then(|key| caches.machines.get(&key));
+    let machine = machine.filter(|machine| machine.node_name().is_some());
+    machine.and_then(|machine| control_plane_of_machine(caches, &machine)).into_iter().collect()
+}
+
+/// Returns the Machine of a KubeadmConfig that did not belong to a Machine before.
+fn machine_of_new_config(old: Option<&KubeadmConfig>, new: Option<&KubeadmConfig>) -> Option<ObjectKey> {
+    let machine_of = |config: &KubeadmConfig| {
+        let owner = owner::of_kind(&config.metadata, GROUP, "Machine")?;
+        Some(ObjectKey::of(config).with_name(&owner.name))
+    };
+    if old.and_then(machine_of).is_some() { None } else { new.and_then(machine_of) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn config(owner: &str) -> KubeadmConfig {
+        let owner = json!({"apiVersion": "cluster.x-k8s.io/v1beta2", "kind": owner, "name": "m", "uid": "u"});
+        let metadata = json!({"name": "c", "namespace": "ns", "ownerReferences": [owner]});
+        serde_json::from_value(json!({"metadata": metadata, "spec": {}})).unwrap()
+    }
+
+    fn cluster(spec: &Value, conditions: &Value) -> Cluster {
+        let metadata = json!({"name": "c", "namespace": "ns"});
+        serde_json::from_value(json!({"metadata": metadata, "spec": spec, "status": {"conditions": conditions}}))
+            .unwrap()
+    }
+
+    #[test]
+    fn finds_the_machine_of_a_new_kubeadm_config_only() {
+        let (of_machine, of_other) = (config("Machine"), config("KubeadmControlPlane"));
+        let machine = Some(ObjectKey::new("ns", "m"));
+        assert_eq!(machine_of_new_config(None, Some(&of_machine)), machine);
+        assert_eq!(
+            machine_of_new_config(Some(&of_other), Some(&of_machine)),
+            machine,
+            "the Machine became its owner later"
+        );
+        assert_eq!(machine_of_new_config(Some(&of_machine), Some(&of_machine)), None);
+        assert_eq!(machine_of_new_config(None, Some(&of_other)), None);
+        assert_eq!(machine_of_new_config(Some(&of_machine), None), None);
+    }
+
+    #[test]
+    fn maps_only_relevant_changes_of_a_cluster() {
+        let reference =
+            json!({"apiGroup": "controlplane.cluster.x-k8s.io", "kind": "KubeadmControlPlane", "name": "cp"});
+        let before = cluster(&json!({"controlPlaneRef": reference}), &json!([]));
+        let condition = json!([{"type": "Available", "status": "True", "reason": "Available", "message": "",
+            "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
+        let with_condition = cluster(&json!({"controlPlaneRef": reference}), &condition);
+        let paused = cluster(&json!({"controlPlaneRef": reference, "paused": true}), &json!([]));
+        let other = json!({"apiGroup": "example.com", "kind": "OtherControlPlane", "name": "cp"});
+        let control_plane = [ObjectKey::new("ns", "cp")];
+        assert_eq!(map_cluster(None, Some(&before)), control_plane);
+        assert_eq!(map_cluster(Some(&before), Some(&paused)), control_plane);
+        assert_eq!(map_cluster(Some(&before), Some(&with_condition)), [], "only a condition changed");
+        assert_eq!(map_cluster(None, Some(&cluster(&json!({"controlPlaneRef": other}), &json!([])))), []);
+        assert_eq!(map_cluster(Some(&before), None), []);
+    }
+
+    #[test]
+    fn ignores_changes_of_workers() {
+        let mut machine = Machine::new("m", cluster_api::v1beta2::MachineSpec::default());
+        assert!(!concerns_control_plane(Some(&machine), Some(&machine)));
+        machine.labels_mut().insert(cluster_api::labels::CONTROL_PLANE.to_owned(), String::new());
+        assert!(concerns_control_plane(None, Some(&machine)));
+    }
+}

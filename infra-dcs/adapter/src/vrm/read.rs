@@ -1,0 +1,134 @@
+//! Reads documents and lists, page by page or from a cache.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use dcs_proto::{MachineError, error::Reason};
+use reqwest::Method;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::{Effect, Vrm, decode};
+
+/// Maximum number of items per page. VRM refuses larger pages.
+const PAGE_SIZE: usize = 100;
+
+/// Time for which a cached response about templates, networks and the like is used. Machines are created in groups that
+/// need the same objects.
+const CACHE_LIFETIME: Duration = Duration::from_secs(5);
+
+/// Maximum number of cached responses. When it is reached, the cache is cleared.
+const MAX_CACHED: usize = 256;
+
+/// Maximum number of attempts to read a list that changes between its pages. The last result is used as it is.
+const LIST_ATTEMPTS: u32 = 4;
+
+/// Cached response.
+pub(super) struct CachedResponse {
+    at: Instant,
+    value: Value,
+}
+
+impl Vrm {
+    /// Reads a document.
+    pub async fn get<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, MachineError> {
+        let value = self.call(Method::GET, path, query, None, Effect::Read).await?;
+        decode(path, value)
+    }
+
+    /// Reads all pages of a list, without duplicates. Reads the list again if its length changed between two pages:
+    /// deleting an item moves others to pages that were already read, and existing objects would seem to be missing.
+    pub async fn list<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+        items: &str,
+    ) -> Result<Vec<T>, MachineError> {
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            let (all, changed) = self.pages(path, query, items).await?;
+            if !changed || tries >= LIST_ATTEMPTS {
+                return all.into_iter().map(|item| decode(path, item)).collect();
+            }
+        }
+    }
+
+    /// Reads all pages of a list once. Also returns whether its length changed between two pages.
+    async fn pages(&self, path: &str, query: &[(&str, &str)], items: &str) -> Result<(Vec<Value>, bool), MachineError> {
+        let (mut all, mut known) = (Vec::new(), HashSet::new());
+        let (mut offset, mut first_total) = (0, None);
+        let mut changed = false;
+        loop {
+            let (limit, from) = (PAGE_SIZE.to_string(), offset.to_string());
+            let mut query = query.to_vec();
+            query.extend([("limit", limit.as_str()), ("offset", from.as_str())]);
+            let mut page = self.call(Method::GET, path, &query, None, Effect::Read).await?;
+            let total = page["total"].as_u64().and_then(|total| usize::try_from(total).ok());
+            changed |= first_total.is_some_and(|first| first != total);
+            first_total.get_or_insert(total);
+            let found = match page.get_mut(items).map(Value::take) {
+                Some(Value::Array(found)) => found.into_iter().filter(|item| !item.is_null()).collect::<Vec<_>>(),
+                Some(Value::Null) => Vec::new(),
+                _ if total == Some(0) => Vec::new(),
+                _ => {
+                    let message = format!("the response to {path} is invalid: it has no list {items:?}");
+                    return Err(MachineError::new(Reason::Unsupported, message));
+                }
+            };
+            let (count, before) = (found.len(), all.len());
+            for item in found {
+                let urn = item["urn"].as_str().unwrap_or_default();
+                if urn.is_empty() || known.insert(urn.to_owned()) {
+                    all.push(item);
+                }
+            }
+            offset += count;
+            // Lists without paging return the same items for every offset.
+            let exhausted = count == 0 || all.len() == before;
+            if exhausted || total.map_or(count < PAGE_SIZE, |total| offset >= total) {
+                return Ok((all, changed));
+            }
+        }
+    }
+
+    /// Reads a document that rarely changes, such as a template or a network. The response is cached for a few seconds
+    /// and shared between callers. Do not use it for VMs and volumes.
+    pub async fn get_cached<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, MachineError> {
+        let read = self.call(Method::GET, path, query, None, Effect::Read);
+        decode(path, self.read_cached(format!("{path}?{query:?}"), read).await?)
+    }
+
+    /// Like [`Vrm::list`], with the cache of [`Vrm::get_cached`].
+    pub async fn list_cached<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+        items: &str,
+    ) -> Result<Vec<T>, MachineError> {
+        let read = async { self.list(path, query, items).await.map(Value::Array) };
+        decode(path, self.read_cached(format!("{path}?{query:?}#{items}"), read).await?)
+    }
+
+    /// Returns a cached response, or reads a new one. Concurrent callers wait for the same request.
+    async fn read_cached(
+        &self,
+        name: String,
+        read: impl Future<Output = Result<Value, MachineError>>,
+    ) -> Result<Value, MachineError> {
+        let slot = {
+            let mut cache = self.cache.lock();
+            if cache.len() >= MAX_CACHED {
+                cache.clear();
+            }
+            Arc::clone(cache.entry(name).or_default())
+        };
+        let mut known = slot.lock().await;
+        if let Some(response) = known.as_ref().filter(|response| response.at.elapsed() < CACHE_LIFETIME) {
+            return Ok(response.value.clone());
+        }
+        let value = read.await?;
+        *known = Some(CachedResponse { at: Instant::now(), value: value.clone() });
+        Ok(value)
+    }
+}

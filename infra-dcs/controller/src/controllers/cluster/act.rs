@@ -1,0 +1,170 @@
+//! Effects of the cluster controller: writes to its objects, and changes of the DRS rule at the site.
+
+use std::collections::BTreeSet;
+
+use cluster_api::conditions::ConditionUpdate;
+use dcs_proto::{MachineError, error::Reason, v1};
+use kube::ResourceExt;
+use manager::{ReconcileError, fault};
+use serde_json::json;
+
+use super::{ClusterContext, ClusterReconciler, SiteState, decide};
+use crate::{
+    api::{self, CLUSTER_FINALIZER, DCSCluster},
+    records::rules::{Role, RuleKey, TAKEN_OVER, control_plane_rule, default_name},
+    site::{Site, credentials::LoginBackoff},
+};
+
+/// Names of all effects of this controller, for crash tests.
+pub const EFFECTS: &[&str] = &[
+    "cluster-add-finalizer",
+    "cluster-endpoint",
+    "cluster-record-silence",
+    "cluster-record-rule",
+    "cluster-put-rule",
+    "cluster-delete-rule",
+    "cluster-remove-finalizer",
+    "cluster-status",
+];
+
+impl ClusterReconciler {
+    pub(super) async fn add_finalizer(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
+        let added = self.writer.add_finalizer(&*context.infra, CLUSTER_FINALIZER);
+        fault::around("cluster-add-finalizer", added).await
+    }
+
+    pub(super) async fn remove_finalizer(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
+        let finalizer = api::provider_finalizer(&context.infra.metadata).unwrap_or(CLUSTER_FINALIZER);
+        let removed = self.writer.remove_finalizer(&*context.infra, finalizer);
+        fault::around("cluster-remove-finalizer", removed).await
+    }
+
+    /// Sets the API endpoint to the address of the load balancer.
+    pub(super) async fn set_endpoint(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
+        let balancer = &context.infra.spec.control_plane_load_balancer;
+        let patch = json!({"spec": {"controlPlaneEndpoint": {"host": balancer.host, "port": balancer.port}}});
+        fault::around("cluster-endpoint", self.writer.merge(&*context.infra, patch)).await.map(drop)
+    }
+
+    /// Writes the status.
+    pub(super) async fn update_status(
+        &self,
+        context: &ClusterContext,
+        conditions: Vec<ConditionUpdate>,
+        site: SiteState,
+    ) -> Result<(), ReconcileError> {
+        let status = decide::status(context, conditions, site, self.clock.now());
+        fault::around("cluster-status", self.writer.apply_status(&*context.infra, &status)).await
+    }
+
+    /// Emits a warning Event for a problem that the user must solve.
+    pub(super) async fn emit_warning(&self, context: &ClusterContext, action: &str, reason: &str, note: &str) {
+        self.events.warning(&*context.infra, action, reason, note).await;
+    }
+
+    /// Records the time before which the adapter must not log in again. The record is deleted after a successful login.
+    pub(super) async fn record_backoff(
+        &self,
+        context: &ClusterContext,
+        site: &Site,
+        refused: Option<&MachineError>,
+    ) -> Result<(), ReconcileError> {
+        let recorded = LoginBackoff::from_cluster(&context.infra);
+        let desired = match refused {
+            None => None,
+            Some(error) if matches!(error.reason, Reason::Credentials | Reason::LockedOut) => {
+                let until = error.retry_after.and_then(|after| self.clock.now().checked_add(after).ok());
+                until.map(|until| LoginBackoff::new(site.credentials_version(), until))
+            }
+            // The error does not concern the credentials.
+            Some(_) => return Ok(()),
+        };
+        let is_recorded = match (&recorded, &desired) {
+            (Some(recorded), Some(desired)) => recorded.is_like(desired),
+            (recorded, desired) => recorded.is_none() == desired.is_none(),
+        };
+        if is_recorded {
+            return Ok(());
+        }
+        let patch = json!({"metadata": {"annotations": LoginBackoff::annotations_patch(desired.as_ref())?}});
+        fault::around("cluster-record-silence", self.writer.merge(&*context.infra, patch)).await.map(drop)
+    }
+
+    /// Creates a DRS rule or sets its members.
+    pub(super) async fn put_rule(
+        &self,
+        context: &ClusterContext,
+        site: &Site,
+        key: &RuleKey,
+        machine_urns: BTreeSet<String>,
+    ) -> Result<Result<v1::ExclusionRule, MachineError>, ReconcileError> {
+        let desired = v1::PutExclusionRuleRequest {
+            session: String::new(),
+            compute_cluster_urn: key.compute_cluster.clone(),
+            name: key.name.clone(),
+            machine_urns: machine_urns.into_iter().collect(),
+            owner: Some(v1::Owner {
+                management_cluster: self.management.uid().await?,
+                resource: context.key.to_string(),
+                uid: context.infra.metadata.uid.clone().unwrap_or_default(),
+                cluster: context.key.to_string(),
+            }),
+        };
+        let call = site.call(|mut client, session| {
+            let request = v1::PutExclusionRuleRequest { session, ..desired.clone() };
+            async move { client.put_exclusion_rule(request).await }
+        });
+        Ok(fault::around("cluster-put-rule", call).await)
+    }
+
+    /// Deletes all DRS rules of a role but `desired`, and updates the annotation.
+    pub(super) async fn delete_rules_except(
+        &self,
+        context: &ClusterContext,
+        site: &Site,
+        role: Role,
+        desired: &BTreeSet<RuleKey>,
+    ) -> Result<Result<(), MachineError>, ReconcileError> {
+        let (known, mut recorded) = (role.known(&context.infra), role.recorded(&context.infra));
+        // Record rules before they are created.
+        if !desired.is_subset(&recorded) {
+            recorded = known.union(desired).cloned().collect();
+            self.record_rules(context, role, &recorded).await?;
+        }
+        for rule in known.difference(desired) {
+            let call = site.call(|mut client, session| {
+                let (compute_cluster_urn, name) = (rule.compute_cluster.clone(), rule.name.clone());
+                let request = v1::DeleteExclusionRuleRequest { session, compute_cluster_urn, name };
+                async move { client.delete_exclusion_rule(request).await }
+            });
+            match fault::around("cluster-delete-rule", call).await {
+                Err(error) if error.reason != Reason::NotFound => return Ok(Err(error)),
+                _ => {}
+            }
+        }
+        if recorded != *desired {
+            self.record_rules(context, role, desired).await?;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Only this controller writes the annotation, so conflicts with other changes of the object are ignored.
+    async fn record_rules(
+        &self,
+        context: &ClusterContext,
+        role: Role,
+        rules: &BTreeSet<RuleKey>,
+    ) -> Result<(), ReconcileError> {
+        let records: Vec<_> = rules.iter().map(|rule| rule.to_record(&context.infra)).collect();
+        let value = if records.is_empty() { None } else { Some(serde_json::to_string(&records)?) };
+        let mut annotations = json!({role.annotation(): value});
+        if role == Role::ControlPlane {
+            let name = control_plane_rule(&context.infra);
+            let is_kept = value.is_some() && name != default_name(&context.infra);
+            annotations[TAKEN_OVER] = json!(is_kept.then_some(name));
+        }
+        let patch = json!({"metadata": {"uid": context.infra.uid(), "annotations": annotations}});
+        let written = self.writer.merge_unchecked::<DCSCluster>(&context.key, &patch);
+        fault::around("cluster-record-rule", written).await.map(drop)
+    }
+}

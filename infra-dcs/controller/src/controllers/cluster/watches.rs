@@ -1,0 +1,79 @@
+//! Adds the controller to the manager, and maps changes of other objects to `DCSCluster`s.
+
+use cluster_api::labels;
+use kube::ResourceExt;
+use manager::{Manager, ObjectKey};
+
+use super::{ClusterReconciler, rule};
+use crate::{
+    api::{DCSCluster, DCSIpHostnamePool, DCSMachine},
+    caches::{self, Caches},
+    controllers::{disks, infra::map_cluster},
+    site::FairReconciler,
+};
+
+/// Adds the controller to the manager.
+pub fn register(manager: &mut Manager, caches: &Caches, reconciler: ClusterReconciler, workers: usize) {
+    let infras = caches.infras.clone();
+    let site_of = move |key: &ObjectKey| infras.get(key).map(|infra| caches::site_of(&infra));
+    FairReconciler::new("dcscluster", reconciler, workers, site_of)
+        .register(manager, &caches.infras)
+        .watches(&caches.clusters, map_cluster)
+        .watches(&caches.machines, caches.mapping(map_machine))
+        .watches(&caches.pools, caches.mapping(map_pool));
+}
+
+/// Maps a machine to its `DCSCluster` when the members of a DRS rule may have changed.
+fn map_machine(caches: &Caches, old: Option<&DCSMachine>, new: Option<&DCSMachine>) -> Vec<ObjectKey> {
+    let facts = |machine: &DCSMachine| (rule::role(machine), machine.metadata.deletion_timestamp.is_some());
+    if old.map(facts) == new.map(facts) {
+        return Vec::new();
+    }
+    let Some(machine) = new.or(old) else { return Vec::new() };
+    let Some(cluster) = machine.labels().get(labels::CLUSTER_NAME) else { return Vec::new() };
+    let infras = caches.infras.all();
+    let of_cluster = infras.iter().filter(|infra| {
+        infra.namespace() == machine.namespace() && infra.labels().get(labels::CLUSTER_NAME) == Some(cluster)
+    });
+    of_cluster.map(|infra| ObjectKey::of(&**infra)).collect()
+}
+
+/// Maps a pool to the `DCSCluster`s whose deletion may have waited for the last of their volumes in it.
+fn map_pool(caches: &Caches, old: Option<&DCSIpHostnamePool>, new: Option<&DCSIpHostnamePool>) -> Vec<ObjectKey> {
+    let mut infras = caches.infras.all();
+    infras.retain(|infra| infra.metadata.deletion_timestamp.is_some() && has_lost_volumes(infra, old, new));
+    infras.iter().map(|infra| ObjectKey::of(&**infra)).collect()
+}
+
+/// Returns whether a pool has no volumes of a cluster anymore.
+fn has_lost_volumes(infra: &DCSCluster, old: Option<&DCSIpHostnamePool>, new: Option<&DCSIpHostnamePool>) -> bool {
+    let has_volumes = |pool: Option<&DCSIpHostnamePool>| !disks::pools_with_volumes_of(pool, infra).is_empty();
+    has_volumes(old) && !has_volumes(new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        api::{DCSClusterSpec, DCSIpHostnamePoolSpec},
+        records::disks::{self, DiskKey, DiskRecord},
+    };
+
+    #[test]
+    fn enqueues_cluster_when_its_last_volume_in_a_pool_is_deleted() {
+        let infra = DCSCluster::new("c", DCSClusterSpec::default());
+        let pool = |clusters: &[&str]| {
+            let disks = clusters.iter().zip(0..).map(|(cluster, slot)| {
+                (DiskKey::new("10.0.0.1", slot), DiskRecord { cluster: (*cluster).to_owned(), ..DiskRecord::default() })
+            });
+            let mut pool = DCSIpHostnamePool::new("workers", DCSIpHostnamePoolSpec::default());
+            let disks = disks::to_annotation(&disks.collect());
+            pool.annotations_mut().extend(disks.map(|disks| (disks::ANNOTATION.to_owned(), disks)));
+            pool
+        };
+        let (two, one, none) = (pool(&["c", "c"]), pool(&["c", "d"]), pool(&["d"]));
+        assert!(has_lost_volumes(&infra, Some(&one), Some(&none)) && has_lost_volumes(&infra, Some(&one), None));
+        assert!(!has_lost_volumes(&infra, Some(&two), Some(&one)), "one volume remains");
+        assert!(!has_lost_volumes(&infra, Some(&none), Some(&none)) && !has_lost_volumes(&infra, None, Some(&one)));
+    }
+}

@@ -1,0 +1,231 @@
+//! Effects on persistent disks: calls to the site, and the records before and after them.
+
+use dcs_proto::{MachineError, error::Reason, v1};
+use kube::ResourceExt;
+use manager::{ObjectKey, ReconcileError, fault};
+use serde_json::json;
+
+use super::{
+    DiskReconciler, Planned,
+    decide::Call,
+    observe::{Disk, Readings},
+    outcome::{Answer, after_call},
+};
+use crate::{
+    api::{DCSIpHostnamePool, POOL_FINALIZER, sequence::bus_of},
+    records::{
+        disks::{self, ANNOTATION, DiskRecords},
+        requests::{self, RECREATE_VOLUMES, SERVED},
+    },
+    site::{
+        Site,
+        request::{provisioning, volume_placement},
+    },
+};
+
+/// Names of all effects on disks, for crash tests.
+pub const EFFECTS: &[&str] = &[
+    "disks-record",
+    "disks-create",
+    "disks-adopt",
+    "disks-attach",
+    "disks-mark",
+    "disks-grow",
+    "disks-detach",
+    "disks-delete",
+    "disks-record-outcome",
+    "disks-remove-request",
+];
+
+impl DiskReconciler {
+    /// Writes the records of the planned calls before they are made. The write fails if the pool has changed since it
+    /// was read; the next reconcile then plans again, so that no entry is changed after another machine claimed it.
+    ///
+    /// Returns the updated pool and its records.
+    pub(super) async fn record_calls(
+        &self,
+        pool: &DCSIpHostnamePool,
+        before: &DiskRecords,
+        planned: &[Planned],
+    ) -> Result<Option<(DCSIpHostnamePool, DiskRecords)>, ReconcileError> {
+        let after: DiskRecords = planned
+            .iter()
+            .filter_map(|planned| Some((planned.disk.key.clone(), planned.plan.record.clone()?)))
+            .collect();
+        // A request remains pending while the site is unavailable.
+        let is_carried_out = |planned: &Planned| !planned.disk.recreate || planned.plan.error.is_none();
+        let is_served = requests::has_changed(pool, RECREATE_VOLUMES) && planned.iter().all(is_carried_out);
+        // Records that were taken over are not in the annotation yet.
+        let is_recorded = after == *before && (after.is_empty() || pool.annotations().contains_key(ANNOTATION));
+        if is_recorded && !is_served {
+            return Ok(None);
+        }
+        let mut annotations = json!({ANNOTATION: disks::to_annotation(&after)});
+        if is_served {
+            annotations[SERVED] = requests::record(pool, RECREATE_VOLUMES);
+        }
+        let mut patch = json!({"metadata": {"annotations": annotations}});
+        let protected = pool.finalizers().iter().any(|finalizer| finalizer == POOL_FINALIZER);
+        if !after.is_empty() && !protected && pool.metadata.deletion_timestamp.is_none() {
+            let mut finalizers = pool.finalizers().to_vec();
+            finalizers.push(POOL_FINALIZER.to_owned());
+            patch["metadata"]["finalizers"] = json!(finalizers);
+        }
+        let written = fault::around("disks-record", self.writer.merge(pool, patch)).await?;
+        if let Some(annotations) = requests::removal(&written, RECREATE_VOLUMES).filter(|_| is_served) {
+            let patch = json!({"metadata": {"uid": pool.uid(), "annotations": annotations}});
+            let key = ObjectKey::of(pool);
+            let removed = self.writer.merge_unchecked::<DCSIpHostnamePool>(&key, &patch);
+            fault::around("disks-remove-request", removed).await?;
+        }
+        Ok(Some((written, after)))
+    }
+
+    /// Makes the planned calls and records their results. Returns the updated records.
+    pub(super) async fn make_calls(
+        &self,
+        pool: &DCSIpHostnamePool,
+        planned: &[Planned],
+        readings: &Readings,
+        written: Option<(DCSIpHostnamePool, DiskRecords)>,
+    ) -> Result<DiskRecords, ReconcileError> {
+        let (pool, before) = match written {
+            Some(written) => written,
+            None => (pool.clone(), disks::from_pool(pool).unwrap_or_default()),
+        };
+        let mut after = before.clone();
+        for Planned { disk, plan } in planned {
+            let (Some(call), Some(infra), Some(recorded)) = (&plan.call, &disk.infra, &plan.record) else { continue };
+            let Some(Ok(site)) = readings.sites.get(&infra.name_any()) else { continue };
+            let answer = self.call(site, disk, call).await?;
+            after.insert(disk.key.clone(), after_call(recorded, call, &answer, self.clock.now()));
+        }
+        if after != before {
+            // Record the results even if the pool has changed: the calls were made, and only this controller writes
+            // these records.
+            let patch =
+                json!({"metadata": {"uid": pool.uid(), "annotations": {ANNOTATION: disks::to_annotation(&after)}}});
+            let key = ObjectKey::of(&pool);
+            let recorded = self.writer.merge_unchecked::<DCSIpHostnamePool>(&key, &patch);
+            fault::around("disks-record-outcome", recorded).await?;
+        }
+        Ok(after)
+    }
+
+    async fn call(&self, site: &Site, disk: &Disk, call: &Call) -> Result<Answer, ReconcileError> {
+        let owner = v1::Owner { management_cluster: self.management.uid().await?, ..disk.mark.clone() };
+        Ok(match call {
+            Call::Create => self.create(site, disk, owner).await,
+            Call::Adopt(urn) => {
+                let desired = v1::AdoptVolumeRequest {
+                    urn: urn.clone(),
+                    name: disk.name.clone(),
+                    owner: Some(owner),
+                    ..v1::AdoptVolumeRequest::default()
+                };
+                let adopted = site.call(|mut client, session| {
+                    let request = v1::AdoptVolumeRequest { session, ..desired.clone() };
+                    async move { client.adopt_volume(request).await }
+                });
+                fault::around("disks-adopt", adopted).await.map(|_| v1::Task::default())
+            }
+            Call::Attach { volume, vm, sequence, bus } => {
+                let desired = v1::AttachVolumeRequest {
+                    machine_urn: vm.clone(),
+                    volume_urn: volume.clone(),
+                    owner: Some(owner),
+                    sequence: *sequence,
+                    bus: bus.clone(),
+                    ..v1::AttachVolumeRequest::default()
+                };
+                let attached = site.call(|mut client, session| {
+                    let request = v1::AttachVolumeRequest { session, ..desired.clone() };
+                    async move { client.attach_volume(request).await }
+                });
+                fault::around("disks-attach", attached).await
+            }
+            Call::Mark { volume, .. } => {
+                let marked = site.call(|mut client, session| {
+                    let request = v1::MarkVolumeRequest { session, urn: volume.clone(), owner: Some(owner.clone()) };
+                    async move { client.mark_volume(request).await }
+                });
+                fault::around("disks-mark", marked).await
+            }
+            Call::Grow { volume, vm, gib } => {
+                let grown = site.call(|mut client, session| {
+                    let (machine_urn, volume_urn, size_gib) = (vm.clone(), volume.clone(), *gib);
+                    let request =
+                        v1::GrowDiskRequest { session, machine_urn, volume_urn, size_gib, ..Default::default() };
+                    async move { client.grow_disk(request).await }
+                });
+                fault::around("disks-grow", grown).await
+            }
+            Call::Detach { volume, vm } => {
+                let desired = v1::DetachVolumeRequest {
+                    machine_urn: vm.clone(),
+                    volume_urn: volume.clone(),
+                    owner: Some(owner),
+                    ..v1::DetachVolumeRequest::default()
+                };
+                let detached = site.call(|mut client, session| {
+                    let request = v1::DetachVolumeRequest { session, ..desired.clone() };
+                    async move { client.detach_volume(request).await }
+                });
+                fault::around("disks-detach", detached).await
+            }
+            Call::Delete(urn) => {
+                let desired = v1::DeleteVolumeRequest {
+                    urn: urn.clone(),
+                    name: disk.name.clone(),
+                    owner: Some(owner),
+                    ..v1::DeleteVolumeRequest::default()
+                };
+                let deleted = site.call(|mut client, session| {
+                    let request = v1::DeleteVolumeRequest { session, ..desired.clone() };
+                    async move { client.delete_volume(request).await }
+                });
+                fault::around("disks-delete", deleted).await
+            }
+        })
+    }
+
+    /// Creates a volume on a datastore that is visible to the VM of the machine.
+    async fn create(&self, site: &Site, disk: &Disk, owner: v1::Owner) -> Answer {
+        let (Some(declared), Some(holder)) = (&disk.declared, &disk.holder) else {
+            return Err(MachineError::new(
+                Reason::Invalid,
+                "the disk is not declared, or no machine has claimed its pool entry",
+            ));
+        };
+        let size_gib = u64::try_from(declared.quantity_gb).unwrap_or_default();
+        let text = |name: &Option<String>| name.clone().unwrap_or_default();
+        let store = v1::DatastoreReference {
+            name: text(&declared.datastore_name),
+            cluster_name: text(&declared.datastore_cluster_name),
+            urn: String::new(),
+            needed_gib: size_gib,
+            provisioning: provisioning(declared.provisioning).into(),
+        };
+        let names = volume_placement(&holder.machine.spec, holder.failure_domain(), store);
+        let placement = site.resolve_placement(names).await?;
+        if let Some(missing) = placement.unresolved.first() {
+            let message = format!("{} {}: {}", missing.kind, missing.name, missing.message);
+            return Err(MachineError::new(missing.reason(), message));
+        }
+        let desired = v1::CreateVolumeRequest {
+            owner: Some(owner),
+            name: disk.name.clone(),
+            size_gib,
+            datastore_urn: placement.datastore_urns.first().cloned().unwrap_or_default(),
+            thin: declared.is_thin,
+            provisioning: provisioning(declared.provisioning).into(),
+            bus: bus_of(declared).to_owned(),
+            ..v1::CreateVolumeRequest::default()
+        };
+        let created = site.call(|mut client, session| {
+            let request = v1::CreateVolumeRequest { session, ..desired.clone() };
+            async move { client.create_volume(request).await }
+        });
+        fault::around("disks-create", created).await
+    }
+}

@@ -1,0 +1,191 @@
+//! Decides on the next step of a persistent disk.
+//!
+//! A decision is a pure function of [`Facts`]. It returns at most one call with the record and the phase of the disk,
+//! or names the fact that must be read from the site first.
+//!
+//! Decisions are based on the state of the site; the record only identifies the objects and calls to check. The record
+//! is written before the call, so that a reconcile after a crash repeats the same call.
+
+mod plan;
+mod task;
+mod with_volume;
+mod without_volume;
+
+use std::sync::Arc;
+
+use dcs_proto::v1;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::{
+    api::pool::{PersistentDisk, PersistentDiskStatus},
+    controllers::decision,
+    records::disks::{DiskKey, DiskRecord},
+};
+use plan::PlanBuilder;
+pub use plan::{Call, Plan};
+pub use task::after;
+use with_volume::decide_with_volume;
+use without_volume::decide_without_volume;
+
+pub use decision::Reading;
+/// Result of a decision on a disk.
+pub type Decision = decision::Decision<Fact, Plan>;
+
+/// Time within which a volume appears at the site if the response to its creation was lost.
+pub(super) const LATE_CREATION: SignedDuration = SignedDuration::from_mins(2);
+
+/// The current user of a disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DesiredAttachment {
+    /// The entry is not claimed.
+    Unclaimed,
+    /// The entry is claimed, but the disk must not be attached or detached now: its VM is retained, or its machine is
+    /// being deleted and the VM has not stopped.
+    Unchanged,
+    /// The machine has no VM yet to which the disk can be attached.
+    NotYet,
+    /// The disk must be attached to the VM of its machine.
+    Attach {
+        /// URN of the VM.
+        vm: String,
+        /// Whether the guest has set up this disk and joined the cluster.
+        used: bool,
+    },
+    /// The disk must be detached from the stopped VM of its machine.
+    Detach {
+        /// URN of the VM.
+        vm: String,
+    },
+}
+
+impl DesiredAttachment {
+    /// Returns the URN of the VM.
+    pub fn vm(&self) -> Option<&String> {
+        match self {
+            Self::Attach { vm, .. } | Self::Detach { vm } => Some(vm),
+            Self::Unclaimed | Self::Unchanged | Self::NotYet => None,
+        }
+    }
+}
+
+/// A data disk of a VM that was moved from the machine template to the pool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConvertibleDisk {
+    /// URN of the VM.
+    pub vm: String,
+    /// Sequence number of the disk.
+    pub sequence: u32,
+    /// Mount point of the disk in the VM.
+    pub path: Option<String>,
+}
+
+/// The facts on which a decision is based.
+#[derive(Clone, Debug)]
+pub struct Facts<'a> {
+    /// Identifies the disk in its pool.
+    pub key: &'a DiskKey,
+    /// Name of the volume at the site.
+    pub name: &'a str,
+    /// Owner mark that the volume must have: resource and management cluster.
+    pub mark: &'a v1::Owner,
+    /// Declaration in the pool's spec; `None` if the slot or the entry was removed.
+    pub declared: Option<&'a PersistentDisk>,
+    /// Record of the disk.
+    pub record: Option<&'a DiskRecord>,
+    /// Current status of the disk.
+    pub status: Option<&'a PersistentDiskStatus>,
+    /// Current user of the disk.
+    pub attachment: &'a DesiredAttachment,
+    /// Name of the `DCSCluster` of the machine that has claimed the entry, or of a disk that was taken over.
+    pub cluster: Option<&'a str>,
+    /// Name and UID of the Machine that has claimed the entry.
+    pub holder: Option<(&'a str, &'a str)>,
+    /// Number of data disks that this machine declares itself.
+    pub data_disks: u32,
+    /// Disk of this machine's VM that becomes this one.
+    pub convertible_disk: Option<&'a ConvertibleDisk>,
+    /// Whether the volume must be deleted.
+    pub ending: bool,
+    /// Whether the user requested an empty replacement for a lost volume.
+    pub recreate: bool,
+    /// Whether another disk of the same VM is being attached or detached.
+    pub busy: bool,
+    /// Volumes of the pool, found by their names.
+    pub listed: Reading<Arc<[v1::Volume]>>,
+    /// The volume requested by [`Fact::Volume`].
+    pub volume: Reading<Option<v1::Volume>>,
+    /// The VM requested by [`Fact::Vm`].
+    pub vm: Reading<Option<v1::Machine>>,
+    /// The recorded task.
+    pub task: Reading<v1::Task>,
+    /// Current time.
+    pub now: Timestamp,
+}
+
+/// A fact that must be read before a decision is possible.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fact {
+    /// All volumes of the pool, in one list.
+    Volumes,
+    /// The volume with this URN, including its VMs and the name of its datastore.
+    Volume(String),
+    /// The VM with this URN.
+    Vm(String),
+    /// The recorded task.
+    Task,
+}
+
+/// Decides on the next step of a disk.
+pub fn decide(facts: &Facts<'_>) -> Decision {
+    let recorded = match (facts.record, facts.attachment, facts.declared, facts.cluster) {
+        (Some(record), ..) => Some(record.clone()),
+        // A volume is created when its entry is first claimed, so that unused entries take no storage.
+        (None, DesiredAttachment::Unclaimed | DesiredAttachment::Unchanged, ..)
+        | (None, _, None, _)
+        | (None, _, _, None) => None,
+        (None, _, Some(_), Some(cluster)) => Some(DiskRecord { cluster: cluster.to_owned(), ..DiskRecord::default() }),
+    };
+    let Some(record) = recorded else { return PlanBuilder::new(None, None).build() };
+    let record = with_current_machine(facts, record);
+    match record.volume.clone() {
+        Some(urn) => with_current_mark(facts, decide_with_volume(facts, &record, &urn), urn),
+        None => decide_without_volume(facts, &record),
+    }
+}
+
+/// Adds a call to a plan without one, if the volume has the mark of the management cluster from which its pool was moved
+/// or restored, or does not name its cluster.
+fn with_current_mark(facts: &Facts<'_>, decision: Decision, urn: String) -> Decision {
+    let (Decision::Plan(plan), Reading::Known(listed)) = (&decision, &facts.listed) else { return decision };
+    let owner = listed.iter().find(|volume| volume.urn == urn).and_then(|volume| volume.owner.as_ref());
+    let (mark, management) = (facts.mark, facts.mark.management_cluster.clone());
+    let is_outdated = |owner: &v1::Owner| {
+        owner.resource == mark.resource && (owner.management_cluster != management || owner.cluster != mark.cluster)
+    };
+    let is_open = |record: &DiskRecord| record.marked_for != management && !record.ending;
+    let is_settled = plan.call.is_none() && plan.requeue_after.is_none();
+    if !is_settled
+        || mark.cluster.is_empty()
+        || !owner.is_some_and(is_outdated)
+        || !plan.record.as_ref().is_some_and(is_open)
+    {
+        return decision;
+    }
+    let call = Some(Call::Mark { volume: urn, management });
+    Decision::Plan(Plan { call, requeue_after: Some(plan::SLOW), ..plan.clone() })
+}
+
+/// Returns the record with the Machine that has claimed the entry now.
+fn with_current_machine(facts: &Facts<'_>, mut record: DiskRecord) -> DiskRecord {
+    if let Some((machine, uid)) = facts.holder {
+        machine.clone_into(&mut record.machine);
+        uid.clone_into(&mut record.machine_uid);
+    }
+    if let Some(cluster) = facts.cluster {
+        cluster.clone_into(&mut record.cluster);
+    }
+    if let DesiredAttachment::Detach { vm } = facts.attachment {
+        record.left = Some(vm.clone());
+    }
+    record
+}

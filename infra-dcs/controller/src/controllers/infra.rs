@@ -1,0 +1,26 @@
+//! What the two controllers of a `DCSCluster` share: that of its site, and that of its Secrets.
+
+use cluster_api::{labels, v1beta2::Cluster};
+use kube::ResourceExt;
+use manager::ObjectKey;
+
+use crate::api::DCSCluster;
+
+/// Maps a Cluster to its `DCSCluster` when it was paused, resumed or deleted.
+pub fn map_cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
+    let facts = |cluster: &Cluster| (cluster.spec.paused, cluster.metadata.deletion_timestamp.is_some());
+    if let (Some(old), Some(new)) = (old, new)
+        && facts(old) == facts(new)
+    {
+        return Vec::new();
+    }
+    let Some(cluster) = new.or(old) else { return Vec::new() };
+    let reference = cluster.spec.infrastructure_ref.as_ref().filter(|reference| reference.kind == "DCSCluster");
+    reference.map(|reference| ObjectKey::of(cluster).with_name(&reference.name)).into_iter().collect()
+}
+
+/// Returns whether another system manages the infrastructure. Such objects are not reconciled, except for their
+/// deletion: the provider may have created objects at the site before.
+pub fn is_external(infra: &DCSCluster) -> bool {
+    infra.metadata.deletion_timestamp.is_none() && infra.annotations().contains_key(labels::MANAGED_BY)
+}

@@ -1,0 +1,185 @@
+//! Collects the inputs of a machine's boot data from Secrets and completes it.
+
+use std::sync::Arc;
+
+use crypto::pki::{self, EncryptionAlgorithm};
+use dcs_proto::v1;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kubeadm::pki::Purpose;
+use manager::{ObjectKey, ReconcileError, secrets};
+use zeroize::Zeroizing;
+
+use crate::{
+    api::{DCSMachine, cluster::LoadBalancer, condition_types, machine::NetworkConfig},
+    controllers::{
+        disks::{data_disks, declared, readiness},
+        machine::{
+            MachineContext, MachineReconciler,
+            decide::{Blocked, blocked},
+            load_balancer, media, status,
+        },
+    },
+    guest::{self, Format, KubeletCertificate, RenderError},
+    records::machine::{Attempt, Media},
+};
+
+impl MachineReconciler {
+    /// Returns the completed boot data of a VM and the record of its content, or a condition that explains what is
+    /// missing.
+    pub(super) async fn boot_data(
+        &self,
+        context: &MachineContext,
+        attempt: &Attempt,
+        vm: &v1::Machine,
+    ) -> Result<Result<(guest::BootData, Media), Blocked>, ReconcileError> {
+        let missing = |name: &str| {
+            Err(blocked(condition_types::MEDIA, "SecretNotFound", format!("Secret {name} does not exist")))
+        };
+        let Some(owner) = &context.owner else {
+            let message = "the Machine that owns this DCSMachine does not exist";
+            return Ok(Err(blocked(condition_types::MEDIA, "SecretNotFound", message)));
+        };
+        let name = owner.spec.bootstrap.data_secret_name.clone().unwrap_or_default();
+        let Some(bootstrap) = self.secrets.get(&context.key.with_name(&name)).await? else { return Ok(missing(&name)) };
+        let Some(value) = secrets::value(&bootstrap, "value") else {
+            return Ok(Err(blocked(
+                condition_types::MEDIA,
+                "BootstrapRenderError",
+                format!("Secret {name} does not have the key value"),
+            )));
+        };
+        let cluster = &owner.spec.cluster_name;
+        let authority = Purpose::ClusterCa.secret_name(cluster);
+        let Some(authority) = self.secrets.get(&context.key.with_name(authority.clone())).await? else {
+            return Ok(missing(&authority));
+        };
+        let network = context.record.network.clone().unwrap_or_default();
+        let hostname = status::hostname(&context.machine, &context.record);
+        let failed = |message: String| Ok(Err(blocked(condition_types::MEDIA, "BootstrapRenderError", message)));
+        let kubelet = match kubelet_certificate(&authority, &hostname, &network, self.clock.now()) {
+            Ok(kubelet) => kubelet,
+            Err(error) => return failed(format!("cannot issue the serving certificate of the kubelet: {error}")),
+        };
+        let format = match format_of(&bootstrap) {
+            Ok(format) => format,
+            Err(error) => return failed(error.to_string()),
+        };
+        let (encryption, keys) = if owner.is_control_plane() {
+            match self.encryption(context, guest::encryption_file(format, value)).await? {
+                Ok((text, keys)) => (text, Some(keys)),
+                Err(blocked) => return Ok(Err(blocked)),
+            }
+        } else {
+            (None, None)
+        };
+        let infra = context.infra.as_ref().filter(|_| owner.is_control_plane());
+        let balancer = infra.map(|infra| &infra.spec.control_plane_load_balancer);
+        let load_balancer_image = balancer.and_then(|balancer| {
+            let (default, others) = (self.defaults.load_balancer_image.as_deref(), self.other_machines(context));
+            let has_own_pod = || guest::is_served_by_user(format, value, &balancer.host);
+            load_balancer::default_image(balancer, default, others.iter().map(AsRef::as_ref), has_own_pod)
+        });
+        let balancer =
+            balancer.cloned().map(|spec| LoadBalancer { image: spec.image.or(load_balancer_image.clone()), ..spec });
+        let disks = boot_disks(context, vm);
+        let rendered = guest::render(&guest::Input {
+            machine: &context.key.name,
+            instance: &attempt.id,
+            hostname: &hostname,
+            failure_domain: context.failure_domain().unwrap_or_default(),
+            network: &network,
+            nics: &vm.nics,
+            disks: &disks,
+            kubelet: kubelet.as_ref(),
+            encryption: encryption.as_ref().map(|text| text.as_str()),
+            load_balancer: balancer.as_ref(),
+            format,
+            layout: context.machine.spec.boot_media_layout.unwrap_or_default(),
+            value,
+        });
+        let slots = disks.iter().filter_map(guest::Disk::slot).collect();
+        let content =
+            Media { data: media::digest_of(value), slots, load_balancer_image, encryption: keys, ..Media::default() };
+        match rendered {
+            Ok(data) => Ok(Ok((data, content))),
+            Err(error) => failed(error.to_string()),
+        }
+    }
+
+    /// Returns the other machines of the cluster.
+    pub(super) fn other_machines(&self, context: &MachineContext) -> Vec<Arc<DCSMachine>> {
+        let clusters = context.cluster.iter().map(|cluster| ObjectKey::of(&**cluster));
+        let machines = clusters.flat_map(|cluster| self.caches.machines_of_cluster(&cluster));
+        machines.filter(|machine| ObjectKey::of(&**machine) != context.key).collect()
+    }
+}
+
+pub(super) fn format_of(bootstrap: &Secret) -> Result<Format, RenderError> {
+    Format::parse(secrets::value(bootstrap, "format").and_then(|format| std::str::from_utf8(format).ok()))
+}
+
+/// Returns the disks of the `DCSMachine` and of its pool entry, as the VM has them.
+fn boot_disks(context: &MachineContext, vm: &v1::Machine) -> Vec<guest::Disk> {
+    let config = context.machine.spec.vm_config.as_ref();
+    let mut disks = guest::disks_of_template(config.map(|config| &*config.dcs_machine_disk_spec).unwrap_or_default());
+    if let (Some(pool), Some(ip)) = (context.pool.as_deref(), context.record.ip()) {
+        let holds_data = |slot| readiness::holds_data(pool, ip, slot);
+        disks.extend(guest::disks_of_entry(declared(pool, ip), data_disks(&context.machine.spec), holds_data));
+    }
+    guest::disks_as_attached(disks, &vm.disks)
+}
+
+/// Issues a serving certificate for the kubelet. Returns `None` if the key of the cluster CA is not in the Secret, as
+/// with an external CA.
+fn kubelet_certificate(
+    authority: &Secret,
+    hostname: &str,
+    network: &NetworkConfig,
+    now: Timestamp,
+) -> Result<Option<KubeletCertificate>, pki::Error> {
+    let text =
+        |key: &str| secrets::value(authority, key).and_then(|bytes| std::str::from_utf8(bytes).ok()).map(str::to_owned);
+    let (Some(certificate), Some(key)) = (text("tls.crt"), text("tls.key").filter(|key| !key.is_empty())) else {
+        return Ok(None);
+    };
+    let (names, addresses) = guest::kubelet_names(hostname, network);
+    let dns: Vec<_> = names.iter().map(String::as_str).collect();
+    let common_name = format!("system:node:{hostname}");
+    let leaf = pki::CertificateConfig {
+        name: &common_name,
+        organisations: &["system:nodes"],
+        dns: &dns,
+        addresses: &addresses,
+        server: true,
+        client: false,
+    };
+    let authority = pki::KeyPair { certificate, key: Zeroizing::new(key) };
+    let issued = pki::issue(&authority, &leaf, EncryptionAlgorithm::EcdsaP256, now)?;
+    Ok(Some(KubeletCertificate { certificate: issued.certificate, key: issued.key }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_encryption_configuration_that_boot_data_brings() {
+        let ignition = |path: &str| {
+            let files = serde_json::json!([{"path": path, "filesystem": "root", "contents": {"source": "data:,a"}}]);
+            serde_json::json!({"ignition": {"version": "2.3.0"}, "storage": {"files": files}}).to_string()
+        };
+        let cloud = |path: &str| {
+            format!(
+                "## template: jinja\n#cloud-config\nwrite_files:\n- path: {path}\n  content: {}\n",
+                guest::ENCRYPTION_PATH
+            )
+        };
+        let brings_encryption = |format, value: &[u8]| guest::encryption_file(format, value).is_some();
+        for (path, expected) in [(guest::ENCRYPTION_PATH, true), ("/etc/other", false)] {
+            assert_eq!(brings_encryption(Format::Ignition, ignition(path).as_bytes()), expected);
+            assert_eq!(brings_encryption(Format::CloudConfig, cloud(path).as_bytes()), expected);
+        }
+        assert!(!brings_encryption(Format::Ignition, b"{"));
+    }
+}

@@ -1,0 +1,363 @@
+//! Effects of the machine controller. Each step changes the site or an object once and records the result, so that a
+//! reconcile after a crash continues from there.
+
+mod address_claim;
+mod boot_data;
+mod boot_media;
+mod encryption_key;
+mod vm;
+
+use cluster_api::{conditions::ConditionUpdate, paused};
+use dcs_proto::v1;
+use jiff::Timestamp;
+use kube::ResourceExt;
+use manager::{ErrorCategory, ObjectKey, ReconcileError, fault};
+use serde_json::{Value, json};
+
+use super::{
+    MachineContext, MachineReconciler,
+    decide::{Blocked, Step},
+    events, status,
+};
+use crate::{
+    api::{
+        self, DCSIpHostnamePool, DCSMachine, DCSMachineStatus, MACHINE_FINALIZER, POOL_FINALIZER, condition_types,
+        pool::PoolEntry,
+    },
+    guest,
+    records::{
+        ip_claims::{self, EntryChoice, IpClaim, IpClaims},
+        machine::{Attempt, MachineRecord, Restart, Shutdown, Task, TaskProgress, Work},
+        requests,
+    },
+};
+
+/// Names of all effects of this controller. Crash tests interrupt the controller at each of them.
+pub const EFFECTS: &[&str] = &[
+    "machine-add-finalizer",
+    "machine-claim-entry",
+    "machine-record-entry",
+    "machine-forget-entry",
+    "machine-create-address-claim",
+    "machine-repair-address-claim",
+    "machine-delete-address-claim",
+    "machine-release-address-claim",
+    "machine-retain-address-claim",
+    "machine-warn",
+    "machine-record-placement",
+    "machine-begin-attempt",
+    "machine-create-encryption-secret",
+    "machine-ask-disks",
+    "machine-begin-upload",
+    "machine-put-media",
+    "machine-record-media",
+    "machine-create",
+    "machine-record-created",
+    "machine-adopt",
+    "machine-record-progress",
+    "machine-move",
+    "machine-record-moved",
+    "machine-grow-disk",
+    "machine-record-growing",
+    "machine-attach-media",
+    "machine-record-attached",
+    "machine-record-drive",
+    "machine-power-on",
+    "machine-record-started",
+    "machine-provision",
+    "machine-reset",
+    "machine-record-reset",
+    "machine-mark",
+    "machine-record-marked",
+    "machine-record-missing",
+    "machine-detach-media",
+    "machine-record-detached",
+    "machine-delete-media",
+    "machine-record-media-deleted",
+    "machine-record-stop",
+    "machine-power-off",
+    "machine-record-stopping",
+    "machine-restart-begin",
+    "machine-restart-stopped",
+    "machine-restart-end",
+    "machine-detach-volume",
+    "machine-record-detaching",
+    "machine-delete",
+    "machine-record-deleting",
+    "machine-next-attempt",
+    "machine-release-entry",
+    "machine-retain-entry",
+    "machine-remove-finalizer",
+    "machine-status",
+];
+
+/// Result of a step: a condition if the step could not be carried out.
+type StepResult = Result<Option<Blocked>, ReconcileError>;
+
+impl MachineReconciler {
+    /// Carries out one step. Refusals of the site are returned as conditions, failures of the API server as errors.
+    pub(super) async fn act(&self, context: &MachineContext, step: Step) -> StepResult {
+        if let Some((effect, record)) = changed_record(&context.record, &step, self.clock.now()) {
+            return fault::around(effect, self.patch(context, &record, json!({}))).await;
+        }
+        match step {
+            Step::Wait => Ok(None),
+            Step::AddFinalizer => {
+                let added = self.writer.add_finalizer(&*context.machine, MACHINE_FINALIZER);
+                fault::around("machine-add-finalizer", added).await.map(|()| None)
+            }
+            Step::RemoveFinalizer => {
+                let finalizer = api::provider_finalizer(&context.machine.metadata).unwrap_or(MACHINE_FINALIZER);
+                let removed = self.writer.remove_finalizer(&*context.machine, finalizer);
+                fault::around("machine-remove-finalizer", removed).await.map(|()| None)
+            }
+            Step::ClaimEntry(entry) => self.claim(context, &entry).await,
+            Step::CreateAddressClaim => self.create_address_claim(context).await,
+            Step::RepairAddressClaim
+            | Step::DeleteAddressClaim
+            | Step::ReleaseAddressClaim
+            | Step::RetainAddressClaim => self.change_address_claim(context, &step).await,
+            Step::ReleaseEntry => self.change_claims("machine-release-entry", context, false).await,
+            Step::RetainEntry => self.retain(context).await,
+            Step::AdoptVm(urn) => {
+                // The recorded deletion belongs to another VM.
+                let task = context.record.task.clone().filter(|task| task.work != Work::Delete);
+                let record = MachineRecord { task, ..context.record.clone() };
+                fault::around("machine-adopt", self.patch(context, &record, json!({"vmUrn": urn}))).await
+            }
+            Step::SetProviderId => {
+                let id = guest::provider_id(&context.key.name);
+                let record = MachineRecord { task: None, ..context.record.clone() };
+                fault::around("machine-provision", self.patch(context, &record, json!({"providerID": id}))).await
+            }
+            Step::BeginAttempt => {
+                let attempt = Some(Attempt::first(self.new_id()?, self.clock.now()));
+                // The next step chooses the datastores for this attempt.
+                let record = MachineRecord { attempt, placement: None, ..context.record.clone() };
+                fault::around("machine-begin-attempt", self.patch(context, &record, json!({}))).await
+            }
+            Step::NextAttempt(attempt) => self.next_attempt(context, attempt).await,
+            step => self.act_at_site(context, step).await,
+        }
+    }
+
+    async fn act_at_site(&self, context: &MachineContext, step: Step) -> StepResult {
+        let site = match self.site(context).await? {
+            Ok(site) => site,
+            Err(blocked) => return Ok(Some(blocked)),
+        };
+        match step {
+            Step::ResolvePlacement => self.resolve(context, &site).await,
+            Step::UploadMedia(vm) => self.upload_media(context, &site, &vm).await,
+            Step::CreateVm => self.create(context, &site).await,
+            Step::Mark => self.mark(context, &site).await,
+            Step::DeleteMedia => self.delete_media(context, &site).await,
+            step => self.call_vm(context, &site, &step).await,
+        }
+    }
+
+    async fn claim(&self, context: &MachineContext, entry: &PoolEntry) -> StepResult {
+        let Some(pool) = context.pool.as_deref() else { return Ok(None) };
+        let write = async |pool: &DCSIpHostnamePool| {
+            let mut held = ip_claims::from_pool(pool);
+            let ip = self.still_free(context, pool, &held, entry)?;
+            // The machine may have given up an entry that was removed from the pool.
+            held.retain(|_, claim| !claim.is_held_by(&context.key.name));
+            held.insert(ip, IpClaim::new(&context.key.name));
+            let mut finalizers = pool.metadata.finalizers.clone().unwrap_or_default();
+            if !finalizers.iter().any(|finalizer| finalizer == POOL_FINALIZER) {
+                finalizers.push(POOL_FINALIZER.to_owned());
+            }
+            let (name, value) = ip_claims::to_annotation(&held);
+            let patch = json!({"metadata": {"annotations": {name: value}, "finalizers": finalizers}});
+            fault::around("machine-claim-entry", self.writer.merge(pool, patch)).await
+        };
+        self.pool_changes.write(pool, write).await.map(|()| None)
+    }
+
+    /// Returns the address of the chosen entry, or of another one if a machine has claimed it since the decision. A
+    /// machine that already uses its address needs exactly that entry.
+    fn still_free(
+        &self,
+        context: &MachineContext,
+        pool: &DCSIpHostnamePool,
+        held: &IpClaims,
+        entry: &PoolEntry,
+    ) -> Result<String, ReconcileError> {
+        let name = &context.key.name;
+        if context.record.ip().is_some() && held.get(entry.ip()).is_none_or(|claim| claim.is_held_by(name)) {
+            return Ok(entry.ip().to_owned());
+        }
+        if context.record.ip().is_none()
+            && let EntryChoice::Free(entry) | EntryChoice::Held(entry) =
+                ip_claims::choose_entry(pool, name, context.infra_name(), &self.recorded(context))
+        {
+            return Ok(entry.ip().to_owned());
+        }
+        let message = format!("another machine has claimed entry {} of pool {}", entry.ip(), pool.name_any());
+        Err(ReconcileError::new(ErrorCategory::Conflict, message))
+    }
+
+    /// Keeps the pool entry for a VM that continues to run after the deletion of its machine.
+    async fn retain(&self, context: &MachineContext) -> StepResult {
+        let (urn, ip) = (context.vm_urn(), context.ip().unwrap_or_default());
+        let (pool, release) = (&context.machine.spec.ip_host_pool_ref.name, requests::RELEASE_ENTRIES);
+        let item = if urn.is_empty() { &ip } else { &urn };
+        let note = format!(
+            "VM {urn} was kept at the site, and its IP address {ip} remains in use; to release the address, delete the \
+             VM, then set annotation {release} of DCSIpHostnamePool {pool} to {item}"
+        );
+        self.emit_warning(context, "Deleting", events::VM_RETAINED, &note).await;
+        self.change_claims("machine-retain-entry", context, true).await
+    }
+
+    /// Releases the machine's pool entry, or marks it as retained by a VM that keeps running.
+    async fn change_claims(&self, effect: &'static str, context: &MachineContext, retain: bool) -> StepResult {
+        let Some(pool) = context.pool.as_deref() else { return Ok(None) };
+        let own = |claim: &IpClaim| claim.is_held_by(&context.key.name);
+        let write = async |pool: &DCSIpHostnamePool| {
+            let mut held = ip_claims::from_pool(pool);
+            if retain {
+                if let Some(ip) = context.ip() {
+                    let claim = IpClaim { vm: context.vm_urn(), ..IpClaim::new(&context.key.name) };
+                    held.entry(ip).or_insert(claim);
+                }
+                for claim in held.values_mut().filter(|claim| own(claim)) {
+                    (claim.retained, claim.vm) = (true, context.vm_urn());
+                }
+            } else {
+                let released: Vec<_> = held.iter().filter(|(_, claim)| own(claim)).map(|(ip, _)| ip.clone()).collect();
+                for ip in released {
+                    ip_claims::release(pool, &mut held, &ip, self.clock.now());
+                }
+            }
+            let (name, value) = ip_claims::to_annotation(&held);
+            let patch = json!({"metadata": {"annotations": {name: value}}});
+            fault::around(effect, self.writer.merge(pool, patch)).await
+        };
+        self.pool_changes.write(pool, write).await.map(|()| None)
+    }
+
+    /// Emits a warning Event for a problem that needs attention.
+    pub(super) async fn emit_warning(&self, context: &MachineContext, action: &str, reason: &str, note: &str) {
+        fault::around("machine-warn", self.events.warning(&*context.machine, action, reason, note)).await;
+    }
+
+    /// Writes the status with these conditions.
+    pub(super) async fn update_status(
+        &self,
+        context: &MachineContext,
+        reported: &[ConditionUpdate],
+    ) -> Result<(), ReconcileError> {
+        let paused = paused::condition(context.cluster.as_deref(), &context.machine.metadata);
+        let mut reported = reported.to_vec();
+        if !reported.iter().any(|condition| condition.type_ == condition_types::DISKS) {
+            reported.extend(context.disks());
+        }
+        let status = status::status(&context.machine, &context.record, paused, &reported, self.clock.now());
+        self.write_status(context, &status).await
+    }
+
+    pub(super) async fn write_status(
+        &self,
+        context: &MachineContext,
+        status: &DCSMachineStatus,
+    ) -> Result<(), ReconcileError> {
+        fault::around("machine-status", self.writer.apply_status(&*context.machine, status)).await
+    }
+
+    async fn record(
+        &self,
+        effect: &'static str,
+        context: &MachineContext,
+        change: impl FnOnce(&mut MachineRecord),
+    ) -> StepResult {
+        let mut record = context.record.clone();
+        change(&mut record);
+        fault::around(effect, self.patch(context, &record, json!({}))).await
+    }
+
+    async fn patch(&self, context: &MachineContext, record: &MachineRecord, spec: Value) -> StepResult {
+        self.write(context, record, spec).await.map(|_| None)
+    }
+
+    /// Writes the record and the spec fields that this provider manages. Fails if the object has changed since it was
+    /// read.
+    async fn write(
+        &self,
+        context: &MachineContext,
+        record: &MachineRecord,
+        spec: Value,
+    ) -> Result<DCSMachine, ReconcileError> {
+        let annotations = json!({crate::records::machine::ANNOTATION: record.to_annotation()});
+        let mut patch = json!({"metadata": {"annotations": annotations}});
+        if spec.as_object().is_some_and(|fields| !fields.is_empty()) {
+            patch["spec"] = spec;
+        }
+        self.writer.merge(&*context.machine, patch).await
+    }
+
+    /// Generates the ID of an attempt, a random UUID.
+    fn new_id(&self) -> Result<String, ReconcileError> {
+        let mut bytes = uuid::Bytes::default();
+        self.random.fill_bytes(&mut bytes).map_err(|error| ReconcileError::transient(error.to_string()))?;
+        Ok(uuid::Builder::from_random_bytes(bytes).into_uuid().to_string())
+    }
+
+    async fn owner_mark(&self, context: &MachineContext) -> Result<v1::Owner, ReconcileError> {
+        let cluster =
+            context.owner.as_ref().map(|owner| owner.spec.cluster_name.clone()).or_else(|| context.cluster_name());
+        Ok(v1::Owner {
+            management_cluster: self.management.uid().await?,
+            resource: context.key.to_string(),
+            uid: context.machine.metadata.uid.clone().unwrap_or_default(),
+            cluster: ObjectKey::new(context.key.namespace.clone(), cluster.unwrap_or_default()).to_string(),
+        })
+    }
+}
+
+/// Returns the record after a step that changes nothing else, and the name of the effect.
+pub(super) fn changed_record(
+    record: &MachineRecord,
+    step: &Step,
+    now: Timestamp,
+) -> Option<(&'static str, MachineRecord)> {
+    let record = record.clone();
+    Some(match step {
+        Step::RecordEntry(network) => {
+            // The names of an entry that was changed are resolved again.
+            let placement = record.placement.clone().filter(|_| record.network.is_none());
+            ("machine-record-entry", MachineRecord { network: Some((**network).clone()), placement, ..record })
+        }
+        Step::RestoreRecord(restored) => ("machine-record-entry", (**restored).clone()),
+        Step::ForgetEntry => ("machine-forget-entry", MachineRecord { network: None, placement: None, ..record }),
+        Step::RecordMissing(missing) => {
+            ("machine-record-missing", MachineRecord { missing_since: missing.then_some(now), ..record })
+        }
+        Step::RecordProgress(progress) => {
+            let seen = Some(TaskProgress { progress: *progress, at: now });
+            let task = record.task.map(|task| Task { seen, ..task });
+            ("machine-record-progress", MachineRecord { task, ..record })
+        }
+        Step::RequestDisks(request) => ("machine-ask-disks", MachineRecord { disks: Some(*request), ..record }),
+        Step::BeginShutdown => {
+            let stop = Some(Shutdown { since: now, without_tools: false });
+            ("machine-record-stop", MachineRecord { stop, ..record })
+        }
+        Step::BeginRestart(request) => {
+            let restart = Some(Restart { requested_at: request.at, number: request.number, completed_at: None });
+            let stop = Some(Shutdown { since: now, without_tools: false });
+            ("machine-restart-begin", MachineRecord { restart, stop, task: None, ..record })
+        }
+        Step::EndShutdown => ("machine-restart-stopped", MachineRecord { stop: None, ..record }),
+        Step::EndRestart => {
+            let restart = record.restart.map(|restart| Restart { completed_at: Some(now), ..restart });
+            ("machine-restart-end", MachineRecord { restart, ..record })
+        }
+        _ => return None,
+    })
+}
+
+fn unexpected(step: &Step) -> ReconcileError {
+    ReconcileError::new(ErrorCategory::Bug, format!("step {step:?} was passed to a function that cannot carry it out"))
+}

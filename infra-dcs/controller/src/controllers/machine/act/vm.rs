@@ -1,0 +1,313 @@
+//! Creates, changes and deletes the VM of a machine.
+
+use dcs_proto::{
+    MachineError,
+    error::{GUEST_TOOLS, RUNNING_DRIVE, Reason},
+    v1,
+};
+use jiff::Timestamp;
+use manager::{ErrorCategory, ReconcileError, fault};
+use serde_json::json;
+
+use super::{StepResult, unexpected};
+use crate::{
+    api::condition_types,
+    controllers::{
+        disks::readiness,
+        machine::{
+            MachineContext, MachineReconciler,
+            decide::{Step, blocked, blocked_by_error},
+            events,
+        },
+    },
+    records::machine::{Attempt, MachineRecord, Task, Work},
+    site::{Site, request},
+};
+
+impl MachineReconciler {
+    /// Resolves the names in the spec. Before the attempt this only validates them; during the attempt it also selects
+    /// datastores with enough space.
+    pub(super) async fn resolve(&self, context: &MachineContext, site: &Site) -> StepResult {
+        let found = match self.find_placement(context, site).await {
+            Ok(found) => found,
+            Err(error) => return Ok(Some(blocked_by_error(condition_types::PROVISIONED, "resolving names", &error))),
+        };
+        if context.record.attempt.is_some() && !found.warnings.is_empty() {
+            self.emit_warning(context, "Placing", events::DATASTORE_ALMOST_FULL, &found.warnings.join("; ")).await;
+        }
+        match (request::to_placement(&context.machine.spec, context.failure_domain(), &found), &context.record.attempt)
+        {
+            (Err((reason, message)), Some(attempt)) => self.retry(context, attempt, reason, message).await,
+            (Err((reason, message)), None) => Ok(Some(blocked(condition_types::PROVISIONED, reason, message))),
+            (Ok(placement), _) => {
+                self.record("machine-record-placement", context, |record| record.placement = Some(placement)).await
+            }
+        }
+    }
+
+    async fn find_placement(&self, context: &MachineContext, site: &Site) -> Result<v1::Placement, MachineError> {
+        let spec = &context.machine.spec;
+        let names = request::placement(spec, context.failure_domain(), context.record.network.as_ref());
+        if context.record.attempt.is_none() {
+            return site.resolve_placement(names).await;
+        }
+        let template = if request::has_template_size(spec) {
+            site.resolve_placement(request::template(spec)).await?.template.unwrap_or_default()
+        } else {
+            v1::Template::default()
+        };
+        let mut request = request::with_space(names, spec, template.system_disk_gib);
+        if spec.vm_urn.is_some() {
+            // The disks exist, so that only the boot medium needs space.
+            request.datastores.iter_mut().for_each(|store| store.needed_gib = store.needed_gib.min(1));
+        }
+        site.resolve_placement(request).await
+    }
+
+    /// Schedules another try after the site had no place for the VM or its boot medium. The call created nothing, so
+    /// the attempt keeps its ID; datastores are selected again.
+    pub(super) async fn retry(
+        &self,
+        context: &MachineContext,
+        attempt: &Attempt,
+        reason: &str,
+        failure: String,
+    ) -> StepResult {
+        // Free space appears slowly, so the delay grows. A missing name may be added at any time, so the delay
+        // remains short.
+        let number = if reason == "InsufficientCapacity" { attempt.number } else { 1 };
+        let next = Attempt { number, ..attempt.clone() }.retry(Some(reason), failure, self.clock.now());
+        let record = MachineRecord { placement: None, attempt: Some(next), uploading: false, ..context.record.clone() };
+        fault::around("machine-next-attempt", self.patch(context, &record, json!({}))).await
+    }
+
+    pub(super) async fn create(&self, context: &MachineContext, site: &Site) -> StepResult {
+        let owner = self.owner_mark(context).await?;
+        let Some(desired) = request::machine(&context.machine, &context.record, owner) else {
+            return Err(ReconcileError::new(
+                ErrorCategory::Bug,
+                "the record has no placement or attempt for the new VM",
+            ));
+        };
+        let call = site.call(|mut client, session| {
+            let request = v1::CreateMachineRequest { session, ..desired.clone() };
+            async move { client.create_machine(request).await }
+        });
+        match fault::around("machine-create", call).await {
+            Err(error) if matches!(error.reason, Reason::Capacity | Reason::Placement) => {
+                let (condition, _) = blocked_by_error(condition_types::PROVISIONED, "creating the VM", &error);
+                let Some(attempt) = &context.record.attempt else { return Ok(None) };
+                self.retry(context, attempt, &condition.reason, condition.message).await
+            }
+            Err(error) => Ok(Some(blocked_by_error(condition_types::PROVISIONED, "creating the VM", &error))),
+            Ok(task) => {
+                let now = self.clock.now();
+                let record = MachineRecord { task: task_record(&task, Work::Create, now), ..context.record.clone() };
+                let spec = if task.entity_urn.is_empty() { json!({}) } else { json!({"vmUrn": task.entity_urn}) };
+                fault::around("machine-record-created", self.patch(context, &record, spec)).await
+            }
+        }
+    }
+
+    pub(super) async fn next_attempt(&self, context: &MachineContext, attempt: Attempt) -> StepResult {
+        let record = MachineRecord {
+            // Resolve names again: the objects they referred to may have caused the failure.
+            placement: None,
+            attempt: Some(Attempt { id: self.new_id()?, ..attempt }),
+            uploading: false,
+            media: None,
+            volumes: Vec::new(),
+            moved: false,
+            task: None,
+            started_at: None,
+            disks: None,
+            ..context.record.clone()
+        };
+        fault::around("machine-next-attempt", self.patch(context, &record, json!({"vmUrn": null}))).await
+    }
+
+    /// Writes the owner mark of the VM again. A site that refuses it is not asked a second time.
+    pub(super) async fn mark(&self, context: &MachineContext, site: &Site) -> StepResult {
+        let owner = self.owner_mark(context).await?;
+        let call = site.call(|mut client, session| {
+            let request = v1::MarkMachineRequest { session, urn: context.vm_urn(), owner: Some(owner.clone()) };
+            async move { client.mark_machine(request).await }
+        });
+        if let Err(error) = fault::around("machine-mark", call).await {
+            tracing::warn!(%error, "Could not record the management cluster in the description of the VM.");
+            if !matches!(error.reason, Reason::Invalid | Reason::Unsupported) {
+                return Ok(None);
+            }
+        }
+        self.record("machine-record-marked", context, |record| record.marked_for = Some(owner.management_cluster)).await
+    }
+
+    /// Carries out the steps that consist of one call on the VM, which starts a task.
+    pub(super) async fn call_vm(&self, context: &MachineContext, site: &Site, step: &Step) -> StepResult {
+        let (work, doing, effect) = match step {
+            Step::MoveToFolder(_) => (Work::Move, "moving the VM into its folder", "machine-record-moved"),
+            Step::GrowDisk(_) => (Work::GrowDisk, "expanding a disk", "machine-record-growing"),
+            Step::AttachMedia => (Work::AttachMedia, "attaching the boot medium", "machine-record-attached"),
+            Step::DetachMedia => (Work::DetachMedia, "detaching the boot medium", "machine-record-detached"),
+            Step::PowerOn => (Work::PowerOn, "starting the VM", "machine-record-started"),
+            Step::Reset => (Work::Reset, "restarting the VM with its boot medium", "machine-record-reset"),
+            Step::PowerOff | Step::ForcePowerOff => (Work::PowerOff, "stopping the VM", "machine-record-stopping"),
+            Step::DetachVolume(_) => (Work::DetachVolume, "detaching a volume", "machine-record-detaching"),
+            Step::DeleteVm(_) | Step::DeleteDuplicate(_) => {
+                (Work::Delete, "deleting the VM", "machine-record-deleting")
+            }
+            step => return Err(unexpected(step)),
+        };
+        match self.start_task(context, site, step).await? {
+            Err(error) if *step == Step::AttachMedia && error.is_about(RUNNING_DRIVE) && !attaches_late(context) => {
+                let note = |record: &mut MachineRecord| record.media.iter_mut().for_each(|media| media.on_power = true);
+                self.record("machine-record-drive", context, note).await
+            }
+            Err(error) if *step == Step::PowerOff && error.is_about(GUEST_TOOLS) => {
+                let note =
+                    |record: &mut MachineRecord| record.stop.iter_mut().for_each(|stop| stop.without_tools = true);
+                self.record("machine-record-stop", context, note).await
+            }
+            Err(error) => Ok(Some(blocked_by_error(condition_of(work), doing, &error))),
+            Ok(task) => {
+                let now = self.clock.now();
+                self.record(effect, context, |record| {
+                    record.task = task_record(&task, work, now);
+                    match work {
+                        Work::PowerOn => record.started_at = record.started_at.or(Some(now)),
+                        Work::AttachMedia => {
+                            record.media.iter_mut().for_each(|media| media.attached_at = Some(now));
+                        }
+                        Work::Reset => record.media.iter_mut().for_each(|media| media.reset_at = Some(now)),
+                        Work::Move => record.moved = true,
+                        _ => {}
+                    }
+                })
+                .await
+            }
+        }
+    }
+
+    async fn start_task(
+        &self,
+        context: &MachineContext,
+        site: &Site,
+        step: &Step,
+    ) -> Result<Result<v1::Task, MachineError>, ReconcileError> {
+        let urn = if let Step::DeleteDuplicate(urn) = step { urn.clone() } else { context.vm_urn() };
+        let owner = Some(self.owner_mark(context).await?);
+        let attempt = context.record.attempt.as_ref().map(|attempt| attempt.id.clone()).unwrap_or_default();
+        let target = || (urn.clone(), owner.clone(), attempt.clone());
+        Ok(match step {
+            Step::MoveToFolder(folder) => {
+                let call = site.call(|mut client, session| {
+                    let ((urn, owner, attempt), folder_urn) = (target(), folder.clone());
+                    let request = v1::MoveMachineRequest { session, urn, owner, attempt, folder_urn };
+                    async move { client.move_machine(request).await }
+                });
+                fault::around("machine-move", call).await
+            }
+            Step::GrowDisk(growth) => {
+                let call = site.call(|mut client, session| {
+                    let ((machine_urn, owner, attempt), volume_urn) = (target(), growth.volume.clone());
+                    let size_gib = growth.gib;
+                    let request = v1::GrowDiskRequest { session, machine_urn, volume_urn, owner, attempt, size_gib };
+                    async move { client.grow_disk(request).await }
+                });
+                fault::around("machine-grow-disk", call).await
+            }
+            Step::AttachMedia => {
+                let Some(media) = &context.record.media else { return Err(unexpected(step)) };
+                let call = site.call(|mut client, session| {
+                    let (machine_urn, owner, attempt) = target();
+                    let (path, datastore_urn) = (media.path.clone(), media.datastore.clone());
+                    let request =
+                        v1::AttachBootMediaRequest { session, machine_urn, owner, attempt, path, datastore_urn };
+                    async move { client.attach_boot_media(request).await }
+                });
+                fault::around("machine-attach-media", call).await
+            }
+            Step::DetachMedia => {
+                let call = site.call(|mut client, session| {
+                    let (machine_urn, owner, attempt) = target();
+                    let request = v1::DetachBootMediaRequest { session, machine_urn, owner, attempt };
+                    async move { client.detach_boot_media(request).await }
+                });
+                fault::around("machine-detach-media", call).await
+            }
+            Step::PowerOn => {
+                let call = site.call(|mut client, session| {
+                    let (urn, owner, attempt) = target();
+                    async move { client.power_on(v1::PowerOnRequest { session, urn, owner, attempt }).await }
+                });
+                fault::around("machine-power-on", call).await
+            }
+            Step::Reset => {
+                let call = site.call(|mut client, session| {
+                    let (urn, owner, _) = target();
+                    async move { client.reset_machine(v1::ResetMachineRequest { session, urn, owner }).await }
+                });
+                fault::around("machine-reset", call).await
+            }
+            Step::PowerOff | Step::ForcePowerOff => {
+                let force = *step == Step::ForcePowerOff;
+                let call = site.call(|mut client, session| {
+                    let (urn, owner, attempt) = target();
+                    let request = v1::PowerOffRequest { session, urn, owner, attempt, force };
+                    async move { client.power_off(request).await }
+                });
+                fault::around("machine-power-off", call).await
+            }
+            Step::DetachVolume(disk) => {
+                let note = format!(
+                    "volume {} ({}) was not created for the VM, so it is detached and kept",
+                    disk.name, disk.volume_urn
+                );
+                self.emit_warning(context, "Deleting", events::VOLUME_DETACHED, &note).await;
+                let call = site.call(|mut client, session| {
+                    let ((machine_urn, owner, attempt), volume_urn) = (target(), disk.volume_urn.clone());
+                    let request = v1::DetachVolumeRequest { session, machine_urn, volume_urn, owner, attempt };
+                    async move { client.detach_volume(request).await }
+                });
+                fault::around("machine-detach-volume", call).await
+            }
+            Step::DeleteVm(_) | Step::DeleteDuplicate(_) => {
+                let (surviving_volume_urns, surviving_volume_names) =
+                    readiness::surviving_volumes(context.pool.as_deref());
+                let call = site.call(|mut client, session| {
+                    let (urn, owner, attempt) = target();
+                    let request = v1::DeleteMachineRequest {
+                        session,
+                        urn,
+                        owner,
+                        attempt,
+                        surviving_volume_urns: surviving_volume_urns.clone(),
+                        surviving_volume_names: surviving_volume_names.clone(),
+                        own_volume_urns: if let Step::DeleteVm(own) = step { own.clone() } else { Vec::new() },
+                    };
+                    async move { client.delete_machine(request).await }
+                });
+                fault::around("machine-delete", call).await
+            }
+            step => return Err(unexpected(step)),
+        })
+    }
+}
+
+/// Returns whether the VM's drive is known to accept media only while the VM is running.
+fn attaches_late(context: &MachineContext) -> bool {
+    context.record.media.as_ref().is_some_and(|media| media.on_power)
+}
+
+fn condition_of(work: Work) -> &'static str {
+    match work {
+        Work::PowerOff => condition_types::STOP_PENDING,
+        Work::DetachMedia => condition_types::DETACHED,
+        Work::Reset => condition_types::BOOTED,
+        _ => condition_types::PROVISIONED,
+    }
+}
+
+fn task_record(task: &v1::Task, work: Work, since: Timestamp) -> Option<Task> {
+    (!task.id.is_empty()).then(|| Task { id: task.id.clone(), work, since, seen: None })
+}

@@ -1,0 +1,182 @@
+//! The `DCSMachine` controller creates, watches and deletes one VM per `DCSMachine`.
+//!
+//! Each reconcile takes one step: `observe` collects objects from the caches, `decide` chooses the step and names the
+//! data that it needs from the site, `act` carries the step out and records it, and `status` reports the result.
+
+mod act;
+mod addresses;
+mod console;
+mod decide;
+mod events;
+mod load_balancer;
+mod media;
+mod observe;
+mod permits;
+mod pool_changes;
+mod pool_difference;
+mod status;
+#[cfg(test)]
+mod tests;
+mod vm_cache;
+mod volumes;
+mod watches;
+
+use std::{sync::Arc, time::Duration};
+
+use cluster_api::{
+    conditions::ConditionUpdate,
+    ipam::{IPAddress, IPAddressClaim},
+    labels, paused,
+    v1beta2::{Cluster, Machine},
+};
+use kube::ResourceExt;
+use manager::{
+    ErrorCategory, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock,
+    random::Random, secrets::SecretCache,
+};
+
+pub use act::EFFECTS;
+use decide::{Plan, Step};
+pub use decide::{duplicate_ip, protects_address};
+pub use events::{EVENTS, REPORTED};
+use pool_changes::PoolChanges;
+use vm_cache::VmCache;
+pub use watches::register;
+
+use crate::{
+    api::{DCSCluster, DCSIpHostnamePool, DCSMachine},
+    caches::Caches,
+    controllers::{Defaults, disks::readiness, management::ManagementCluster},
+    records::{ip_claims, machine::MachineRecord},
+    site::Sites,
+};
+
+/// Reconciles `DCSMachine`s.
+pub struct MachineReconciler {
+    caches: Caches,
+    writer: Writer,
+    secrets: SecretCache,
+    events: EventRecorder,
+    clock: Arc<dyn Clock>,
+    random: Arc<dyn Random>,
+    sites: Sites,
+    management: Arc<ManagementCluster>,
+    defaults: Defaults,
+    vm_cache: VmCache,
+    pool_changes: PoolChanges,
+}
+
+/// The objects that one reconcile works on. They do not change during the reconcile.
+#[derive(Clone)]
+struct MachineContext {
+    key: ObjectKey,
+    machine: Arc<DCSMachine>,
+    record: MachineRecord,
+    owner: Option<Arc<Machine>>,
+    cluster: Option<Arc<Cluster>>,
+    infra: Option<Arc<DCSCluster>>,
+    pool: Option<Arc<DCSIpHostnamePool>>,
+    address_claim: Option<Arc<IPAddressClaim>>,
+    address: Option<Arc<IPAddress>>,
+}
+
+impl MachineContext {
+    fn vm_urn(&self) -> String {
+        self.machine.spec.vm_urn.clone().unwrap_or_default()
+    }
+
+    /// Returns the IP address of the pool entry that the machine uses.
+    fn ip(&self) -> Option<String> {
+        ip_claims::recorded_network(&self.machine, Some(&self.record)).and_then(|network| network.ip)
+    }
+
+    /// Returns the failure domain of the owner Machine, which is the name of a compute cluster.
+    fn failure_domain(&self) -> Option<&str> {
+        self.owner.as_deref().map(|owner| owner.spec.failure_domain.as_str()).filter(|name| !name.is_empty())
+    }
+
+    fn infra_name(&self) -> &str {
+        self.infra.as_ref().and_then(|infra| infra.metadata.name.as_deref()).unwrap_or_default()
+    }
+
+    fn cluster_name(&self) -> Option<String> {
+        self.machine.labels().get(labels::CLUSTER_NAME).cloned()
+    }
+
+    /// Returns the condition of the persistent disks of the claimed entry, or `None` if it has no disks.
+    fn disks(&self) -> Option<ConditionUpdate> {
+        readiness::condition(self.pool.as_deref(), self.record.ip()?, self.machine.spec.vm_urn.as_deref())
+    }
+}
+
+impl MachineReconciler {
+    /// Creates a reconciler over these caches.
+    pub fn new(
+        manager: &Manager,
+        caches: &Caches,
+        sites: &Sites,
+        management: &Arc<ManagementCluster>,
+        defaults: Defaults,
+    ) -> Self {
+        Self {
+            caches: caches.clone(),
+            writer: manager.writer(),
+            secrets: manager.secrets(),
+            events: manager.events(),
+            clock: manager.clock(),
+            random: manager.random(),
+            sites: sites.clone(),
+            management: Arc::clone(management),
+            defaults,
+            vm_cache: VmCache::default(),
+            pool_changes: PoolChanges::default(),
+        }
+    }
+
+    /// Reports a record that cannot be parsed. The reconcile ends there: without the record, a second VM could be
+    /// created.
+    async fn refuse(&self, context: &MachineContext, reason: String) -> Result<Outcome, ReconcileError> {
+        let paused = paused::condition(context.cluster.as_deref(), &context.machine.metadata);
+        let status = status::with_unreadable_record(&context.machine, paused, &reason, self.clock.now());
+        self.write_status(context, &status).await?;
+        self.emit_warning(context, "Reading", status::UNREADABLE, &reason).await;
+        Err(ReconcileError::new(ErrorCategory::Terminal, reason))
+    }
+}
+
+impl Reconciler for MachineReconciler {
+    async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
+        let Some(machine) = self.caches.machines.get(key) else { return self.release_orphaned_claim(key).await };
+        let record = match MachineRecord::from_machine(&machine) {
+            Ok(record) => record,
+            Err(reason) => return self.refuse(&self.observe(machine, MachineRecord::default()), reason).await,
+        };
+        let context = self.observe(machine, record);
+        if paused::is_paused(context.cluster.as_deref(), &context.machine.metadata) {
+            let reported = status::existing_conditions(&context.machine);
+            self.update_status(&context, &reported).await?;
+            return Ok(Outcome::AwaitChange);
+        }
+        let Plan { step, mut conditions, mut requeue_after } = self.decide(&context).await?;
+        tracing::debug!(?step, "Decided on the next step.");
+        let waits = step == Step::Wait;
+        let is_deleted = step == Step::RemoveFinalizer;
+        if let Some((condition, after)) = self.act(&context, step).await? {
+            conditions.retain(|known| known.type_ != condition.type_);
+            conditions.push(condition);
+            requeue_after = Some(after);
+        } else if is_deleted || (!waits && conditions.is_empty()) {
+            // The write triggers the next reconcile at once, which then reports the conditions.
+            return Ok(outcome(requeue_after));
+        }
+        self.update_status(&context, &conditions).await?;
+        for report in events::from_conditions(&conditions) {
+            self.emit_warning(&context, report.action, report.reason, report.note).await;
+        }
+        Ok(outcome(requeue_after))
+    }
+}
+
+fn outcome(requeue_after: Option<Duration>) -> Outcome {
+    requeue_after.map_or(Outcome::AwaitChange, Outcome::Requeue)
+}

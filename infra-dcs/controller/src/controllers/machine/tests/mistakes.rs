@@ -1,0 +1,97 @@
+//! Tests what a machine does after mistakes of people: early deletions, foreign volumes, and changes of its entry.
+
+use super::*;
+
+fn outcome(fixture: &Fixture) -> (Step, String) {
+    let plan = fixture.plan();
+    (plan.step, plan.conditions.last().map(|condition| condition.reason.clone()).unwrap_or_default())
+}
+
+fn with_vm(fixture: Fixture, change: impl FnOnce(&mut v1::Machine)) -> Fixture {
+    fixture.but(|fixture| {
+        let Reading::Known(Some(vm)) = &mut fixture.vm else { panic!("no VM") };
+        change(vm);
+    })
+}
+
+#[test]
+fn keeps_vm_until_drain_and_hooks_of_its_machine_end() {
+    let by_mistake = Fixture::running().deleting().but(|fixture| fixture.owner = Fixture::new().owner);
+    assert_eq!(outcome(&by_mistake), (Step::Wait, "InUse".to_owned()));
+    let in_foreground = Fixture::running().deleting().but(|fixture| {
+        fixture.owner.as_mut().unwrap().status.as_mut().unwrap().conditions[0].reason = "DrainingNode".into();
+    });
+    assert_eq!(outcome(&in_foreground), (Step::Wait, "WaitingForDrain".to_owned()));
+    assert_eq!(in_foreground.but(|fixture| fixture.owner = None).plan().step, Step::BeginShutdown);
+}
+
+#[rstest]
+#[case::recorded(&["urn:system"], 2, false)]
+#[case::not_declared(&[], 2, false)]
+#[case::independent_in_place_of_a_declared_one(&[], 1, true)]
+fn detaches_foreign_volume_before_deleting_the_vm(
+    #[case] recorded: &[&str],
+    #[case] sequence: u32,
+    #[case] independent: bool,
+) {
+    let system = v1::Disk { volume_urn: "urn:system".into(), sequence: 1, ..Default::default() };
+    let foreign = v1::Disk { volume_urn: "urn:claim".into(), sequence, independent, ..Default::default() };
+    let stopped = Fixture::running().vm(Stopped, "").deleting().but(|fixture| {
+        fixture.record.volumes = recorded.iter().map(|urn| (*urn).to_owned()).collect();
+    });
+    let with_foreign = with_vm(stopped, |vm| vm.disks = vec![system, foreign.clone()]);
+    assert_eq!(with_foreign.plan().step, Step::DetachVolume(Box::new(foreign)));
+    let detached = with_vm(with_foreign, |vm| vm.disks.truncate(1));
+    assert_eq!(detached.plan().step, Step::DeleteVm(vec!["urn:system".into()]));
+}
+
+#[test]
+fn creates_no_vm_with_an_address_of_another_object() {
+    let conflict = addresses::Conflict { address: "10.0.0.7".into(), holder: "DCSMachine ns/other".into() };
+    let fixture = Fixture::placed().but(|fixture| fixture.conflict = Some(conflict));
+    assert_eq!(outcome(&fixture), (Step::Wait, "IPConflict".to_owned()));
+    let cured = fixture.but(|fixture| _ = fixture.pool.as_mut().unwrap().spec.pool.remove(0));
+    assert_eq!(cured.plan().step, Step::ForgetEntry);
+}
+
+fn with_gateway(fixture: Fixture) -> Fixture {
+    fixture.but(|fixture| fixture.pool.as_mut().unwrap().spec.pool[0].gateway = Some("10.0.0.1".into()))
+}
+
+#[test]
+fn follows_correction_of_its_entry_until_the_vm_exists() {
+    let step = with_gateway(Fixture::placed()).plan().step;
+    assert!(matches!(&step, Step::RecordEntry(network) if network.gateway.is_some()), "{step:?}");
+    assert_eq!(with_gateway(Fixture::created().vm(Stopped, "m.iso")).plan().step, Step::PowerOn);
+}
+
+#[rstest]
+#[case::unchanged(Fixture::running(), None)]
+#[case::changed(with_gateway(Fixture::running()), Some("EntryChanged"))]
+#[case::removed(Fixture::running().but(|fixture| fixture.pool.as_mut().unwrap().spec.pool.clear()), Some("EntryRemoved"))]
+#[case::other_address(with_vm(Fixture::running(), |vm| {
+    vm.nics = vec![v1::Nic { addresses: vec!["10.0.0.9".into()], ..Default::default() }];
+}), Some("AddressDiffers"))]
+fn reports_difference_between_vm_and_entry(#[case] mut fixture: Fixture, #[case] expected: Option<&str>) {
+    fixture.owner.as_mut().unwrap().status = Some(from(json!({"nodeRef": {"name": "m"}})));
+    let conditions = fixture.plan().conditions;
+    let reported = conditions.iter().find(|condition| condition.type_ == condition_types::NETWORK);
+    assert_eq!(reported.map(|condition| condition.reason.as_str()), expected);
+}
+
+#[rstest]
+#[case::moved("ns/m", "earlier", None, Step::Mark)]
+#[case::site_keeps_the_old_mark("ns/m", "earlier", Some("mc"), Step::Wait)]
+#[case::current("ns/m", "mc", None, Step::Wait)]
+#[case::of_another("ns/other", "earlier", None, Step::Wait)]
+fn marks_vm_again_after_a_move(
+    #[case] resource: &str,
+    #[case] management: &str,
+    #[case] marked_for: Option<&str>,
+    #[case] expected: Step,
+) {
+    let owner = v1::Owner { resource: resource.into(), management_cluster: management.into(), ..Default::default() };
+    let mut fixture = with_vm(Fixture::running(), |vm| vm.owner = Some(owner));
+    fixture.record.marked_for = marked_for.map(str::to_owned);
+    assert_eq!(fixture.plan().step, expected);
+}

@@ -1,0 +1,135 @@
+//! Adds the controller to the manager, and maps changes of other objects to `DCSMachine`s.
+
+use std::sync::Arc;
+
+use cluster_api::{
+    conditions,
+    ipam::{IPAddress, IPAddressClaim},
+    labels,
+    v1beta2::{Cluster, Machine},
+};
+use jiff::Timestamp;
+use kube::ResourceExt;
+use manager::{Enqueuer, Manager, ObjectKey};
+
+use super::{MachineReconciler, permits, pool_difference::PoolDifference};
+use crate::{
+    api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSRemediation, GROUP},
+    caches::Caches,
+    site::FairReconciler,
+};
+
+/// Adds the controller to the manager. Returns a handle that enqueues machines.
+pub fn register(manager: &mut Manager, caches: &Caches, reconciler: MachineReconciler, workers: usize) -> Enqueuer {
+    let (known, queue, clock) = (caches.clone(), caches.clone(), manager.clock());
+    let site_of = move |key: &ObjectKey| known.site_of(&*known.machines.get(key)?);
+    FairReconciler::new("dcsmachine", reconciler, workers, site_of)
+        .register(manager, &caches.machines)
+        .watches(&caches.owners, map_owner)
+        .watches(&caches.machines, move |old, new| map_freed_permit(&queue, old, new, clock.now()))
+        .watches(&caches.pools, caches.mapping(map_pool))
+        .watches(&caches.address_claims, map_address_claim)
+        .watches(&caches.addresses, caches.mapping(map_address))
+        .watches(&caches.infras, caches.mapping(map_infra))
+        .watches(&caches.clusters, caches.mapping(map_cluster))
+        .watches(&caches.remediations, caches.mapping(map_remediation))
+        .enqueuer()
+}
+
+/// Maps a machine that left the creation queue to the next machines in the queue of its site.
+fn map_freed_permit(
+    caches: &Caches,
+    old: Option<&DCSMachine>,
+    new: Option<&DCSMachine>,
+    now: Timestamp,
+) -> Vec<ObjectKey> {
+    let Some(old) = old.filter(|old| permits::frees_permit(old, new, now)) else { return Vec::new() };
+    let Some(infra) = caches.infra_of(old) else { return Vec::new() };
+    let queue = caches.creation_queue(&infra);
+    permits::next_in_queue(queue.iter().map(AsRef::as_ref), now).into_iter().map(ObjectKey::of).collect()
+}
+
+/// Maps a Machine to its `DCSMachine`.
+pub(super) fn map_owner(old: Option<&Machine>, new: Option<&Machine>) -> Vec<ObjectKey> {
+    let facts = |machine: &Machine| {
+        (
+            machine.spec.bootstrap.data_secret_name.clone(),
+            machine.node_name().is_some(),
+            // The Node becomes unready first when its VM was stopped or deleted at the site.
+            conditions::is_true(machine.conditions(), "NodeReady"),
+            (machine.is_deleting(), machine.is_ready_for_termination()),
+            machine.metadata.annotations.clone(),
+        )
+    };
+    if let (Some(old), Some(new)) = (old, new)
+        && facts(old) == facts(new)
+    {
+        return Vec::new();
+    }
+    let Some(machine) = new.or(old) else { return Vec::new() };
+    let reference = &machine.spec.infrastructure_ref;
+    if reference.api_group != GROUP || reference.kind != "DCSMachine" {
+        return Vec::new();
+    }
+    vec![ObjectKey::of(machine).with_name(&reference.name)]
+}
+
+/// Maps a pool to the machines that wait for what has changed, or report it.
+fn map_pool(caches: &Caches, old: Option<&DCSIpHostnamePool>, new: Option<&DCSIpHostnamePool>) -> Vec<ObjectKey> {
+    let Some(pool) = new else { return Vec::new() };
+    let Some(difference) = PoolDifference::between(old, pool) else { return Vec::new() };
+    let mut machines = caches.machines_of_pool(&ObjectKey::of(pool));
+    machines.retain(|machine| difference.affects(machine));
+    keys(&machines)
+}
+
+/// Maps an `IPAddressClaim` to the `DCSMachine` with its name.
+fn map_address_claim(old: Option<&IPAddressClaim>, new: Option<&IPAddressClaim>) -> Vec<ObjectKey> {
+    let facts = |claim: &IPAddressClaim| {
+        let text = |text: Option<&str>| text.map(str::to_owned);
+        (
+            text(claim.address()),
+            text(claim.failure()),
+            claim.metadata.deletion_timestamp.is_some(),
+            (claim.metadata.finalizers.clone(), claim.metadata.labels.clone(), claim.metadata.owner_references.clone()),
+        )
+    };
+    if old.map(facts) == new.map(facts) { Vec::new() } else { new.or(old).map(ObjectKey::of).into_iter().collect() }
+}
+
+/// Maps an `IPAddress` to the `DCSMachine` whose claim refers to it.
+fn map_address(caches: &Caches, old: Option<&IPAddress>, new: Option<&IPAddress>) -> Vec<ObjectKey> {
+    let Some(address) = new.filter(|new| old.is_none_or(|old| old.spec != new.spec)) else { return Vec::new() };
+    let mut claims = caches.address_claims.all();
+    claims.retain(|claim| {
+        claim.namespace() == address.namespace() && claim.address() == address.metadata.name.as_deref()
+    });
+    claims.iter().map(|claim| ObjectKey::of(&**claim)).collect()
+}
+
+/// Maps a `DCSCluster` to the machines of its cluster.
+fn map_infra(caches: &Caches, old: Option<&DCSCluster>, new: Option<&DCSCluster>) -> Vec<ObjectKey> {
+    let facts = |infra: &DCSCluster| (infra.status.clone(), infra.spec.clone());
+    let (Some(infra), true) = (new, old.map(facts) != new.map(facts)) else { return Vec::new() };
+    let Some(cluster) = infra.labels().get(labels::CLUSTER_NAME) else { return Vec::new() };
+    keys(&caches.machines_of_cluster(&ObjectKey::of(infra).with_name(cluster)))
+}
+
+/// Maps a `DCSRemediation` to the machine whose restart it requests.
+fn map_remediation(caches: &Caches, old: Option<&DCSRemediation>, new: Option<&DCSRemediation>) -> Vec<ObjectKey> {
+    let request = |remediation: &DCSRemediation| crate::records::restart::restart_request(remediation).ok().flatten();
+    let Some(remediation) = new.filter(|new| old.and_then(request) != request(new)) else { return Vec::new() };
+    let owner = caches.owners.get(&ObjectKey::of(remediation));
+    owner.map(|owner| map_owner(None, Some(&*owner))).unwrap_or_default()
+}
+
+/// Maps a Cluster to its machines when it was paused, resumed or removed, or when its infrastructure became ready.
+fn map_cluster(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
+    let facts = |cluster: &Cluster| (cluster.spec.paused, cluster.is_infrastructure_provisioned());
+    let (Some(cluster), true) = (new.or(old), old.map(facts) != new.map(facts)) else { return Vec::new() };
+    keys(&caches.machines_of_cluster(&ObjectKey::of(cluster)))
+}
+
+fn keys(machines: &[Arc<DCSMachine>]) -> Vec<ObjectKey> {
+    machines.iter().map(|machine| ObjectKey::of(&**machine)).collect()
+}

@@ -1,0 +1,25 @@
+//! The controllers, and what they share. `disks` is the part of the pool controller that manages persistent volumes.
+
+pub mod cluster;
+pub mod decision;
+pub mod disks;
+pub mod encryption;
+mod infra;
+pub mod machine;
+pub(crate) mod management;
+mod owners;
+pub mod pool;
+pub mod remediation;
+pub mod secrets;
+pub mod template;
+
+use std::time::Duration;
+
+/// Defaults for settings that objects can override.
+#[derive(Clone, Debug)]
+pub struct Defaults {
+    /// Time that the guest of a deleted machine has to shut down.
+    pub stop_timeout: Duration,
+    /// Image of the static pod that serves a virtual address.
+    pub load_balancer_image: Option<String>,
+}

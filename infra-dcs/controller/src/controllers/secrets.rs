@@ -1,0 +1,199 @@
+//! Protects the Secrets of a cluster: the encryption configuration, and the credentials of the site. Secrets
+//! are not watched, so both are checked periodically.
+
+use std::{sync::Arc, time::Duration};
+
+use cluster_api::{
+    labels::MOVE,
+    owner, paused,
+    v1beta2::{Cluster, GROUP as CORE},
+};
+use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{ResourceExt, api::ListParams};
+use manager::{
+    Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock, fault, secrets::SecretCache,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    api::{self, CLUSTER_FINALIZER, DCSCluster, condition_types::CREDENTIALS},
+    caches::Caches,
+    controllers::{
+        encryption,
+        infra::{is_external, map_cluster},
+    },
+};
+
+/// Names of all effects of this controller, for crash tests.
+pub const EFFECTS: &[&str] =
+    &["encryption-keep-secret", "credentials-record", "credentials-protect", "credentials-release"];
+
+/// Annotation of a `DCSCluster` with the name of the Secret that has its finalizer. It is written before the finalizer.
+pub(crate) const PROTECTED: &str = "infrastructure.cluster.x-k8s.io/dcs-credentials";
+/// Maximum length of a cluster's name in a finalizer.
+const NAME_LIMIT: usize = 63;
+/// Interval between checks of the Secrets.
+const CHECK: Duration = Duration::from_secs(100);
+/// Time within which a cluster is deleted after its Secret if both are deleted by the same command.
+const DELETION_WINDOW: SignedDuration = SignedDuration::from_secs(20);
+
+/// Reconciles the Secrets of `DCSCluster`s.
+pub struct SecretReconciler {
+    caches: Caches,
+    secrets: ProtectedSecrets,
+    clock: Arc<dyn Clock>,
+}
+
+impl SecretReconciler {
+    /// Creates a reconciler over these caches.
+    pub fn new(manager: &Manager, caches: &Caches) -> Self {
+        Self { caches: caches.clone(), secrets: ProtectedSecrets::new(manager), clock: manager.clock() }
+    }
+
+    async fn repair_encryption_secret(&self, infra: &DCSCluster, cluster: &Cluster) -> Result<(), ReconcileError> {
+        let reference = infra.spec.encryption_provider_config_ref.as_ref();
+        let name = reference.map_or_else(|| encryption::secret_name(cluster), |reference| reference.name.clone());
+        let Some(secret) = self.secrets.cache.get_live(&ObjectKey::of(infra).with_name(name)).await? else {
+            return Ok(());
+        };
+        // Clusters can share a referenced Secret, so none owns it.
+        let patch = match reference {
+            Some(_) => (!secret.labels().contains_key(MOVE)).then(|| json!({"metadata": {"labels": {MOVE: ""}}})),
+            None => encryption::correction(&secret, cluster),
+        };
+        let Some(patch) = patch else { return Ok(()) };
+        self.secrets.merge("encryption-keep-secret", &secret, patch).await
+    }
+
+    /// Keeps the credentials until all objects at the site are deleted, in whatever order the manifests are deleted.
+    async fn protect_credentials(&self, infra: &DCSCluster, cluster: &Cluster) -> Result<Duration, ReconcileError> {
+        let name = &infra.spec.credential_secret_ref.name;
+        let protected = infra.annotations().get(PROTECTED);
+        if protected.is_some_and(|protected| protected != name) {
+            self.secrets.release(infra).await?;
+        }
+        let Some(secret) = self.secrets.cache.get_live(&ObjectKey::of(infra).with_name(name)).await? else {
+            return Ok(CHECK);
+        };
+        if let Some(deleted) = &secret.metadata.deletion_timestamp {
+            // If the cluster is not deleted shortly after its Secret, the user is replacing the Secret.
+            let left = DELETION_WINDOW.saturating_sub(self.clock.now().duration_since(deleted.0));
+            if left.is_positive() {
+                return Ok(Duration::try_from(left).unwrap_or(CHECK));
+            }
+            // The release cannot be undone, so read the cluster from the API server: the cache may be outdated.
+            let clusters = self.secrets.writer.api::<Cluster>(&infra.namespace().unwrap_or_default());
+            let current = ListParams::default().fields(&format!("metadata.name={}", cluster.name_any()));
+            if clusters.list(&current).await?.iter().all(|cluster| cluster.metadata.deletion_timestamp.is_some()) {
+                return Ok(CHECK);
+            }
+            self.secrets.release(infra).await?;
+            return Ok(CHECK);
+        }
+        // A refused login is repeated when the Secret changes, so the Secret is not changed until a login was accepted.
+        let conditions = infra.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+        let is_accepted = api::condition(conditions, CREDENTIALS).is_some_and(|known| known.status == "True");
+        if let Some(patch) = protection(&secret, infra).filter(|_| is_accepted) {
+            if protected != Some(name) {
+                let patch = json!({"metadata": {"annotations": {PROTECTED: name}}});
+                fault::around("credentials-record", self.secrets.writer.merge(infra, patch)).await?;
+            }
+            self.secrets.merge("credentials-protect", &secret, patch).await?;
+        }
+        Ok(CHECK)
+    }
+}
+
+impl Reconciler for SecretReconciler {
+    async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
+        let Some(infra) = self.caches.infras.get(key) else { return Ok(Outcome::AwaitChange) };
+        let cluster = owner::of_kind(&infra.metadata, CORE, "Cluster").and_then(|_| self.caches.cluster_of(&*infra));
+        let Some(cluster) = cluster else { return Ok(Outcome::AwaitChange) };
+        let is_deleting = infra.metadata.deletion_timestamp.is_some() || cluster.metadata.deletion_timestamp.is_some();
+        if is_deleting || is_external(&infra) || paused::is_paused(Some(&cluster), &infra.metadata) {
+            return Ok(Outcome::AwaitChange);
+        }
+        self.repair_encryption_secret(&infra, &cluster).await?;
+        // A cluster with this finalizer releases the credentials before it is deleted. Without the finalizer, the
+        // Secret would keep its own forever.
+        if !infra.finalizers().iter().any(|finalizer| finalizer == CLUSTER_FINALIZER) {
+            return Ok(Outcome::Requeue(CHECK));
+        }
+        self.protect_credentials(&infra, &cluster).await.map(Outcome::Requeue)
+    }
+}
+
+/// Adds the controller to the manager.
+pub fn register(manager: &mut Manager, caches: &Caches, reconciler: SecretReconciler, workers: usize) {
+    manager
+        .controller("dcscluster-secrets", &caches.infras, reconciler, workers)
+        .watches(&caches.clusters, map_cluster);
+}
+
+/// Adds and removes the finalizers of credentials Secrets.
+pub struct ProtectedSecrets {
+    writer: Writer,
+    cache: SecretCache,
+}
+
+impl ProtectedSecrets {
+    /// Creates it with the writer and the Secret cache of the manager.
+    pub fn new(manager: &Manager) -> Self {
+        Self { writer: manager.writer(), cache: manager.secrets() }
+    }
+
+    /// Removes the finalizer from the credentials Secret of a cluster.
+    pub async fn release(&self, infra: &DCSCluster) -> Result<(), ReconcileError> {
+        let Some(name) = infra.annotations().get(PROTECTED) else { return Ok(()) };
+        let key = ObjectKey::of(infra).with_name(name);
+        let Some(secret) = self.cache.get_live(&key).await? else { return Ok(()) };
+        self.cache.remove(&key);
+        let finalizer = finalizer(infra);
+        let released = self.writer.remove_finalizer(&*secret, &finalizer);
+        fault::around("credentials-release", released).await
+    }
+
+    async fn merge(&self, effect: &'static str, secret: &Secret, patch: Value) -> Result<(), ReconcileError> {
+        self.cache.remove(&ObjectKey::of(secret));
+        fault::around(effect, self.writer.merge(secret, patch)).await.map(drop)
+    }
+}
+
+/// Returns the finalizer of a cluster on its credentials Secret. Clusters may share a Secret, so each has its own
+/// finalizer.
+fn finalizer(infra: &DCSCluster) -> String {
+    format!("{CLUSTER_FINALIZER}/{}", infra.name_any())
+}
+
+/// Returns the patch that adds the finalizer and the label for `clusterctl move` to a credentials Secret, or `None` if
+/// it has both.
+fn protection(secret: &Secret, infra: &DCSCluster) -> Option<Value> {
+    let finalizer = finalizer(infra);
+    let is_protected = secret.finalizers().contains(&finalizer) && secret.labels().contains_key(MOVE);
+    // Names of clusters that were created before names were validated may be too long for a finalizer.
+    if is_protected || infra.name_any().len() > NAME_LIMIT {
+        return None;
+    }
+    let others = secret.finalizers().iter().filter(|known| **known != finalizer);
+    let finalizers: Vec<&String> = others.chain([&finalizer]).collect();
+    Some(json!({"metadata": {"finalizers": finalizers, "labels": {MOVE: ""}}}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn protects_secret_once_per_cluster() {
+        let infra = |name: &str| DCSCluster::new(name, api::DCSClusterSpec::default());
+        let mut secret = Secret::default();
+        secret.metadata.finalizers = Some(vec![finalizer(&infra("a"))]);
+        let expected = json!({"metadata": {"labels": {MOVE: ""}, "finalizers": [
+            "dcscluster.infrastructure.cluster.x-k8s.io/a", "dcscluster.infrastructure.cluster.x-k8s.io/b"]}});
+        assert_eq!(protection(&secret, &infra("b")), Some(expected));
+        assert!(protection(&secret, &infra("a")).is_some(), "`clusterctl move` would not move it");
+        secret.metadata.labels = Some([(MOVE.to_owned(), String::new())].into());
+        assert_eq!(protection(&secret, &infra("a")), None);
+    }
+}

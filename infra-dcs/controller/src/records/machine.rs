@@ -1,0 +1,287 @@
+//! Persistent state of a machine, stored as an annotation of its `DCSMachine`. The status is rebuilt from it.
+
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{encryption::KeysInUse, format};
+use crate::api::{DCSMachine, machine::NetworkConfig};
+
+/// Annotation with the record.
+pub const ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-record";
+
+/// Persistent state of a machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineRecord {
+    /// Copy of the claimed pool entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<NetworkConfig>,
+    /// URNs of the site's objects to which the names in the spec were resolved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
+    /// The current attempt to create the VM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<Attempt>,
+    /// Whether an upload of the boot medium has started whose outcome is not recorded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uploading: bool,
+    /// Boot medium of the VM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub media: Option<Media>,
+    /// URNs of the volumes that were created with the VM. Only these are deleted with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
+    /// Management cluster for which the owner mark of the VM was written again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub marked_for: Option<String>,
+    /// Whether the VM has been moved into its folder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub moved: bool,
+    /// Running task at the site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<Task>,
+    /// Time of the first start of the VM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Timestamp>,
+    /// Time since which a provisioned VM is missing at the site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_since: Option<Timestamp>,
+    /// Request to the pool to attach or detach the disks of the claimed entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disks: Option<DiskRequest>,
+    /// Progress of the shutdown that precedes the deletion or the start of the VM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<Shutdown>,
+    /// Last restart of the VM that a `DCSRemediation` requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart: Option<Restart>,
+}
+
+/// Restart of a VM whose Machine is unhealthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restart {
+    /// Time of the request, which identifies it.
+    pub requested_at: Timestamp,
+    /// Number of restarts in a row, including this one; 0 if it is unknown.
+    #[serde(default)]
+    pub number: u32,
+    /// Time at which the VM was running again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub completed_at: Option<Timestamp>,
+}
+
+/// Progress of a shutdown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shutdown {
+    /// Start of the shutdown, from which the timeout counts.
+    pub since: Timestamp,
+    /// Whether the site refused a safe stop because the guest tools are not running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_tools: bool,
+}
+
+/// Request to the pool of a machine to attach or detach the persistent disks of its entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DiskRequest {
+    /// Attach the disks to the VM, which has not been started yet.
+    Attach,
+    /// Detach the disks from the stopped VM, which is about to be deleted.
+    Detach,
+}
+
+/// URNs to which the names in the spec were resolved. Only the URNs are used afterwards, so objects can be renamed at
+/// the site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    /// URN of the VM template.
+    pub template: String,
+    /// URN of the compute cluster.
+    pub compute_cluster: String,
+    /// URN of the VM folder; empty for the root folder of the site.
+    pub folder: String,
+    /// URNs of the port groups, starting with that of the primary NIC. If empty, the NICs of the VM template are kept.
+    pub port_groups: Vec<String>,
+    /// URNs of the datastores of the disks, starting with that of the system disk.
+    pub disk_datastores: Vec<String>,
+    /// URN of the boot medium's datastore.
+    pub media_datastore: String,
+    /// Failure domain of the owner Machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure_domain: Option<String>,
+}
+
+/// An attempt to create the VM. It is recorded before the call that creates the VM.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// Number of the attempt, starting at 1.
+    pub number: u32,
+    /// UUID of the attempt, which also identifies the VM at the site.
+    pub id: String,
+    /// Start of the attempt.
+    pub at: Timestamp,
+    /// Earliest time to create the VM, set after a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_before: Option<Timestamp>,
+    /// Failure of the previous attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<String>,
+    /// Condition reason for that failure; `CreateFailed` if empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_reason: Option<String>,
+}
+
+impl Attempt {
+    /// Creates the first attempt of a machine.
+    pub fn first(id: String, now: Timestamp) -> Self {
+        Self { number: 1, id, at: now, not_before: None, last_failure: None, last_reason: None }
+    }
+
+    /// Returns the next attempt after this one failed at `now`. The delay before it doubles with each failure, from 30
+    /// seconds to 8 minutes. It keeps the ID; the caller replaces the ID if a VM was created with it.
+    pub fn retry(&self, reason: Option<&str>, failure: String, now: Timestamp) -> Self {
+        let pause = SignedDuration::from_secs((30_i64 << self.number.min(5).saturating_sub(1)).min(600));
+        Self {
+            number: self.number.saturating_add(1),
+            id: self.id.clone(),
+            at: now,
+            not_before: now.checked_add(pause).ok(),
+            last_failure: Some(failure),
+            last_reason: reason.map(str::to_owned),
+        }
+    }
+}
+
+/// ISO image with the boot data of a machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Media {
+    /// Path of the file at the site.
+    pub path: String,
+    /// URN of the datastore.
+    pub datastore: String,
+    /// Digest of the boot data in the file.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub data: String,
+    /// Slots of the persistent disks that the boot data sets up in the guest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slots: Vec<i64>,
+    /// Whether the medium has been detached from the VM.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detached: bool,
+    /// Whether the file has been deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deleted: bool,
+    /// Whether the file could not be found for its deletion, and may still exist.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remains: bool,
+    /// Encryption keys in the boot data of a control plane machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<KeysInUse>,
+    /// Time until which an upload whose response was lost may create the file again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
+    /// Whether the VM's drive accepts the medium only while the VM is running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_power: bool,
+    /// Time at which the site last accepted a request to attach the medium.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attached_at: Option<Timestamp>,
+    /// Time at which the VM was restarted, because its guest had started before the medium was attached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_at: Option<Timestamp>,
+    /// Default image with which the boot data serves the virtual address of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_balancer_image: Option<String>,
+}
+
+/// Operation of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Work {
+    /// Clone the VM.
+    Create,
+    /// Move the VM into its folder.
+    Move,
+    /// Expand a disk.
+    GrowDisk,
+    /// Attach the boot medium.
+    AttachMedia,
+    /// Start the VM.
+    PowerOn,
+    /// Detach the boot medium.
+    DetachMedia,
+    /// Stop the VM.
+    PowerOff,
+    /// Restart the VM with its boot medium.
+    Reset,
+    /// Detach a volume that was not created for the VM.
+    DetachVolume,
+    /// Delete the VM.
+    Delete,
+}
+
+/// A running task at the site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    /// ID of the task at the site.
+    pub id: String,
+    /// Operation of the task.
+    pub work: Work,
+    /// Start of the task.
+    pub since: Timestamp,
+    /// Last change of the progress; recorded for long tasks only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen: Option<TaskProgress>,
+}
+
+/// Progress of a task at a point in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskProgress {
+    /// Progress in percent, from 0 to 100.
+    pub progress: u32,
+    /// Time at which this progress was first observed.
+    pub at: Timestamp,
+}
+
+impl MachineRecord {
+    /// Parses the record of a machine. Fails if the annotation exists but cannot be parsed: acting without the record
+    /// could create a second VM.
+    pub fn from_machine(machine: &DCSMachine) -> Result<Self, String> {
+        Ok(format::read(&machine.metadata, ANNOTATION)?.unwrap_or_default())
+    }
+
+    /// Returns the value of the annotation.
+    pub fn to_annotation(&self) -> String {
+        format::write(self)
+    }
+
+    /// Returns the IP address of the claimed pool entry.
+    pub fn ip(&self) -> Option<&str> {
+        self.network.as_ref()?.ip.as_deref()
+    }
+}
+
+/// Returns whether the VM of a machine is being created or queued for creation.
+pub fn is_queued(machine: &DCSMachine) -> bool {
+    queued_record(machine).is_some()
+}
+
+/// Returns the record of a machine whose VM is being created or queued for creation. A VM that waits for its persistent
+/// disks has been created.
+pub fn queued_record(machine: &DCSMachine) -> Option<MachineRecord> {
+    if machine.metadata.deletion_timestamp.is_some() || machine.spec.provider_id.is_some() {
+        return None;
+    }
+    let has_begun = |record: &MachineRecord| record.placement.is_some() || record.attempt.is_some();
+    let record =
+        MachineRecord::from_machine(machine).ok().filter(|record| has_begun(record) && record.disks.is_none())?;
+    let is_cloned = machine.spec.vm_urn.is_some() && record.task.as_ref().is_none_or(|task| task.work != Work::Create);
+    (record.attempt.is_none() || !is_cloned).then_some(record)
+}
+
+/// Returns the name of the VM at the site.
+pub fn vm_name(machine: &DCSMachine, record: &MachineRecord) -> String {
+    let network = record.network.as_ref();
+    network
+        .and_then(|network| network.machine_name.clone())
+        .unwrap_or_else(|| machine.metadata.name.clone().unwrap_or_default())
+}

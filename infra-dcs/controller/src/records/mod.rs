@@ -1,0 +1,11 @@
+//! What the controllers store in annotations, and pure functions of it. Unlike a status, records survive a move.
+
+pub mod disks;
+pub mod encryption;
+pub(crate) mod format;
+pub mod ip_claims;
+pub mod machine;
+pub mod nics;
+pub mod requests;
+pub mod restart;
+pub mod rules;

@@ -1,0 +1,272 @@
+//! Maps the paths of the webhook server to the rules in [`validation`].
+
+pub mod validation;
+
+use std::sync::Arc;
+
+use cluster_api::{
+    ipam::IPAddressClaim,
+    labels::{CLONED_FROM_NAME, DELETE_FOR_MOVE, MACHINE_FINALIZER},
+    v1beta2::{Cluster, Machine},
+};
+use kube::ResourceExt;
+use manager::{
+    ObjectKey, Webhooks,
+    webhook::{
+        FieldError, Operation, Request, deletion,
+        replacement::{self, Managed},
+    },
+};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use self::validation::{ValidationResult, related_objects};
+use crate::{
+    api::{
+        DCSCluster, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation,
+        DCSRemediationTemplate,
+    },
+    caches::Caches,
+    controllers::{machine, secrets},
+    records::{
+        ip_claims, requests,
+        rules::{Role, TAKEN_OVER},
+    },
+    site::credentials,
+};
+
+/// Annotation with which the topology controller marks the objects of its dry runs.
+const TOPOLOGY_DRY_RUN: &str = "topology.cluster.x-k8s.io/dry-run";
+
+/// Returns the webhooks of this provider. The caches are used to validate objects against each other.
+/// `has_load_balancer_image` is whether the provider has a default image for virtual addresses.
+pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
+    let [of_cluster, of_pool, of_claim, of_machine] = std::array::from_fn(|_| caches.clone());
+    Webhooks::default()
+        .mutate("/mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcscluster", |object, request| {
+            let [control_plane, workers] = Role::ALL.map(Role::annotation);
+            let records = &[control_plane, workers, TAKEN_OVER, credentials::LOGIN_BACKOFF, secrets::PROTECTED];
+            replacement::keep(object, request, Managed { records, fields: &["controlPlaneEndpoint"] });
+            follow_load_balancer(object, &request.old);
+            Ok(())
+        })
+        .mutate("/mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcsiphostnamepool", |object, request| {
+            let records = &[ip_claims::ANNOTATION, crate::records::disks::ANNOTATION, requests::SERVED];
+            replacement::keep(object, request, Managed { records, fields: &[] });
+            Ok(())
+        })
+        .mutate("/mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcsmachine", |object, request| {
+            let managed = Managed { records: &[crate::records::machine::ANNOTATION], fields: &["providerID", "vmUrn"] };
+            replacement::keep(object, request, managed);
+            Ok(())
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-ipaddressclaim", move |request| {
+            admit_claim_deletion(&of_claim, request)
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcscluster", move |request| {
+            if request.operation == Operation::Delete {
+                let cluster = read(&request.old).ok().and_then(|infra| of_cluster.cluster_of_infra(&infra));
+                let cluster =
+                    cluster.filter(|cluster| !of_cluster.machines_of_cluster(&ObjectKey::of(&**cluster)).is_empty());
+                return deletion::admit(request, remaining(cluster).as_deref());
+            }
+            validate_change(request, || {
+                let (old, new) = objects::<DCSCluster>(request)?;
+                let (pools, clusters) = (of_cluster.pools.all(), of_cluster.infras.all());
+                let taken = related_objects::cluster_address(old.as_ref(), &new, pools.iter().map(AsRef::as_ref));
+                let mut warnings = with_errors(validation::cluster(old.as_ref(), &new), taken)?;
+                let balancer = &new.spec.control_plane_load_balancer;
+                warnings.extend(validation::missing_image(balancer, has_load_balancer_image));
+                warnings.extend(related_objects::other_clusters(&new, clusters.iter().map(AsRef::as_ref)));
+                Ok(warnings)
+            })
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsclustertemplate", |request| {
+            validate_change(request, || {
+                let (old, new) = objects::<DCSClusterTemplate>(request)?;
+                // The topology controller uses dry runs to compare changes that it does not store.
+                let is_dry_run = request.dry_run && request.has_annotation(TOPOLOGY_DRY_RUN);
+                validation::cluster_template(old.as_ref().filter(|_| !is_dry_run), &new)
+            })
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsmachine", move |request| {
+            if request.operation == Operation::Delete {
+                let machine = read::<DCSMachine>(&request.old).ok().filter(|machine| machine.spec.vm_urn.is_some());
+                let owner = machine.and_then(|machine| {
+                    let owner = of_machine.owner_of(&machine)?;
+                    remaining(of_machine.cluster_of_machine(&machine, Some(&owner))).map(|_| owner)
+                });
+                return owner.map_or(Ok(Vec::new()), |owner| admit_machine_deletion(request, &owner));
+            }
+            validate_change(request, || {
+                let (old, new) = objects::<DCSMachine>(request)?;
+                validation::machine(old.as_ref(), &new)
+            })
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsmachinetemplate", |request| {
+            validate_change(request, || {
+                let (old, new) = objects::<DCSMachineTemplate>(request)?;
+                validation::template(old.as_ref(), &new)
+            })
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsremediation", |request| {
+            validate_change(request, || validation::remediation(&read::<DCSRemediation>(&request.object)?))
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsremediationtemplate", |request| {
+            validate_change(request, || {
+                validation::remediation_template(&read::<DCSRemediationTemplate>(&request.object)?)
+            })
+        })
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsiphostnamepool", move |request| {
+            if request.operation == Operation::Delete {
+                let clusters = read(&request.old).map(|pool| users_of_pool(&of_pool, &pool)).unwrap_or_default();
+                return deletion::admit(request, remaining(clusters).as_deref());
+            }
+            validate_change(request, || {
+                let (old, new) = objects::<DCSIpHostnamePool>(request)?;
+                let (clusters, others) = (of_pool.infras.all(), of_pool.pools.all());
+                let taken = related_objects::pool_addresses(old.as_ref(), &new, clusters.iter().map(AsRef::as_ref));
+                let mut result = with_errors(validation::pool(old.as_ref(), &new), taken);
+                if let Ok(warnings) = &mut result {
+                    warnings
+                        .extend(related_objects::pools_with_same_volume_names(&new, others.iter().map(AsRef::as_ref)));
+                    warnings.extend(related_objects::shared_addresses(&new, others.iter().map(AsRef::as_ref)));
+                }
+                result
+            })
+        })
+}
+
+/// Lets an endpoint that was copied from the load balancer follow a correction of its address.
+fn follow_load_balancer(object: &mut Value, old: &Value) {
+    let address = |object: &Value| {
+        let balancer = &object["spec"]["controlPlaneLoadBalancer"];
+        json!({"host": balancer["host"], "port": balancer["port"]})
+    };
+    let endpoint = &old["spec"]["controlPlaneEndpoint"];
+    if *endpoint == address(old)
+        && object["spec"]["controlPlaneEndpoint"] == *endpoint
+        && old["status"]["ready"] != true
+    {
+        object["spec"]["controlPlaneEndpoint"] = address(object);
+    }
+}
+
+/// Returns the Clusters that have machines or volumes in a pool.
+fn users_of_pool(caches: &Caches, pool: &DCSIpHostnamePool) -> Vec<Arc<Cluster>> {
+    let records = crate::records::disks::from_pool(pool).unwrap_or_default().into_values();
+    let infras = records.filter_map(|record| caches.infras.get(&ObjectKey::of(pool).with_name(record.cluster)));
+    let of_machines = caches.holders(pool).into_iter().filter_map(|holder| holder.cluster);
+    of_machines.chain(infras.filter_map(|infra| caches.cluster_of_infra(&infra))).collect()
+}
+
+/// Returns the name of a Cluster that is not being deleted.
+fn remaining(clusters: impl IntoIterator<Item = Arc<Cluster>>) -> Option<String> {
+    clusters.into_iter().find(|cluster| !cluster.is_deleting()).map(|cluster| cluster.name_any())
+}
+
+/// Leaves the deletion of a `DCSMachine` with a VM to core Cluster API, which skips the drain if anything else began it.
+/// One that was not made from a template may be among manifests that are deleted in any order.
+fn admit_machine_deletion(request: &Request, owner: &Machine) -> ValidationResult {
+    let is_early = if owner.is_deleting() {
+        request.is_from_garbage_collector && owner.finalizers().iter().any(|name| name == MACHINE_FINALIZER)
+    } else {
+        request.has_annotation(CLONED_FROM_NAME)
+    };
+    if !is_early || request.has_annotation(DELETE_FOR_MOVE) {
+        return Ok(Vec::new());
+    }
+    let name = owner.name_any();
+    Err(deletion::refusal(format!("cannot be deleted before its Node is drained; delete Machine {name}")))
+}
+
+/// Refuses the deletion of an `IPAddressClaim` until its machine has released it. The garbage collector and the namespace
+/// controller try again.
+fn admit_claim_deletion(caches: &Caches, request: &Request) -> ValidationResult {
+    let claim = read::<IPAddressClaim>(&request.old).ok().filter(machine::protects_address);
+    let holder = claim.and_then(|claim| caches.machines.get(&ObjectKey::of(&claim)));
+    match holder.filter(|holder| !crate::records::nics::nics(holder).is_empty()) {
+        None => Ok(Vec::new()),
+        Some(holder) => Err(deletion::refusal(format!(
+            "cannot be deleted while DCSMachine {} has its address; delete the Machine",
+            holder.name_any()
+        ))),
+    }
+}
+
+/// Combines the result for an object with errors from comparing it with other objects.
+fn with_errors(result: ValidationResult, found: Vec<FieldError>) -> ValidationResult {
+    match (result, found) {
+        (Err(mut errors), found) => {
+            errors.extend(found);
+            Err(errors)
+        }
+        (Ok(warnings), found) if found.is_empty() => Ok(warnings),
+        (Ok(_), found) => Err(found),
+    }
+}
+
+/// Validates a request if it changes the spec.
+///
+/// Changes of metadata are always accepted, because the stored spec may violate newer rules, and finalizers must be
+/// removable. A deleted object can remain in use, so its spec is validated too.
+fn validate_change(request: &Request, validate: impl FnOnce() -> ValidationResult) -> ValidationResult {
+    let is_unchanged = !request.old.is_null() && request.old["spec"] == request.object["spec"];
+    if is_unchanged || request.operation == Operation::Delete { Ok(Vec::new()) } else { validate() }
+}
+
+fn objects<K: DeserializeOwned>(request: &Request) -> Result<(Option<K>, K), Vec<FieldError>> {
+    let old = if request.old.is_null() { None } else { read(&request.old).ok() };
+    Ok((old, read(&request.object)?))
+}
+
+fn read<K: DeserializeOwned>(object: &Value) -> Result<K, Vec<FieldError>> {
+    serde_json::from_value(object.clone()).map_err(|error| vec![FieldError::new("spec", error.to_string())])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn validates_only_spec_changes() {
+        let refuses = |old: Value, object: Value| {
+            let request = Request { operation: Operation::Update, object, old, ..Request::default() };
+            validate_change(&request, || Err(vec![FieldError::new("spec", "wrong")])).is_err()
+        };
+        let object = |label: &str, value: u8| json!({"metadata": {"labels": {"a": label}}, "spec": {"b": value}});
+        assert!(!refuses(object("1", 1), object("2", 1)));
+        assert!(refuses(object("1", 1), object("1", 2)));
+        assert!(refuses(Value::Null, object("1", 1)));
+    }
+
+    #[rstest::rstest]
+    #[case::by_core(true, false, CLONED_FROM_NAME, true)]
+    #[case::in_the_foreground(true, true, CLONED_FROM_NAME, false)]
+    #[case::by_hand(false, false, CLONED_FROM_NAME, false)]
+    #[case::among_manifests(false, false, "other", true)]
+    #[case::moved(true, true, DELETE_FOR_MOVE, true)]
+    fn leaves_deletion_of_a_machine_to_core(
+        #[case] is_deleting: bool,
+        #[case] is_from_garbage_collector: bool,
+        #[case] annotation: &str,
+        #[case] is_admitted: bool,
+    ) {
+        let deleted = is_deleting.then_some("2026-01-01T00:00:00Z");
+        let metadata = json!({"name": "m", "deletionTimestamp": deleted, "finalizers": [MACHINE_FINALIZER]});
+        let owner = Machine { metadata: serde_json::from_value(metadata).unwrap(), ..Machine::default() };
+        let old = json!({"metadata": {"annotations": {annotation: ""}}});
+        let request = Request { operation: Operation::Delete, old, is_from_garbage_collector, ..Request::default() };
+        assert_eq!(admit_machine_deletion(&request, &owner).is_ok(), is_admitted);
+    }
+
+    #[test]
+    fn lets_endpoint_follow_the_load_balancer_until_ready() {
+        let spec = |host: &str, endpoint: &str| json!({"controlPlaneLoadBalancer": {"host": host, "port": 1}, "controlPlaneEndpoint": {"host": endpoint, "port": 1}});
+        for (ready, expected) in [(false, "b"), (true, "a")] {
+            let mut object = json!({"spec": spec("b", "a")});
+            follow_load_balancer(&mut object, &json!({"spec": spec("a", "a"), "status": {"ready": ready}}));
+            assert_eq!(object["spec"], spec("b", expected));
+        }
+    }
+}

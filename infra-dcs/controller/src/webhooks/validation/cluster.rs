@@ -1,0 +1,108 @@
+//! Validates `DCSCluster`s and their templates.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use kubeadm::api::validation::is_subdomain;
+
+use super::{DNS_LABEL, Errors, ValidationResult, is_dns_label, load_balancer, template_metadata};
+use crate::api::{DCSCluster, DCSClusterSpec, DCSClusterTemplate, cluster::LoadBalancerType};
+
+/// Validates a `DCSCluster`.
+pub fn cluster(old: Option<&DCSCluster>, new: &DCSCluster) -> ValidationResult {
+    let mut errors = cluster_alone(new).of_update(new, old, cluster_alone);
+    if let Some(old) = old {
+        fixed_when_provisioned(old, new, &mut errors);
+    }
+    errors.into_result(load_balancer::warning(&new.spec.control_plane_load_balancer).into_iter().collect())
+}
+
+fn cluster_alone(new: &DCSCluster) -> Errors {
+    let mut errors = Errors::default();
+    let (spec, balancer) = (&new.spec, &new.spec.control_plane_load_balancer);
+    let name = new.metadata.name.as_deref().unwrap_or_default();
+    if !is_dns_label(name) {
+        errors.add("metadata.name", format!("{name:?} {DNS_LABEL}"));
+    }
+    cluster_spec(spec, "spec", &mut errors);
+    if balancer.type_ == LoadBalancerType::Internal && balancer.host.parse::<Ipv4Addr>().is_err() {
+        errors.add("spec.controlPlaneLoadBalancer.host", "must be an IPv4 address when type is internal");
+    } else if balancer.host.parse::<IpAddr>().is_err() && !is_subdomain(&balancer.host) {
+        let message = format!("{:?} must be an IP address or a DNS name, without a scheme or port", balancer.host);
+        errors.add("spec.controlPlaneLoadBalancer.host", message);
+    }
+    if let Some(endpoint) = &spec.control_plane_endpoint
+        && (endpoint.host != balancer.host || endpoint.port != balancer.port)
+    {
+        errors.add(
+            "spec.controlPlaneEndpoint",
+            format!("must be the same as controlPlaneLoadBalancer, {}:{}", balancer.host, balancer.port),
+        );
+    }
+    errors
+}
+
+/// Validates the fields that clusters and cluster templates have in common.
+fn cluster_spec(spec: &DCSClusterSpec, path: &str, errors: &mut Errors) {
+    let balancer = &spec.control_plane_load_balancer;
+    if spec.credential_secret_ref.name.is_empty() {
+        errors.add(format!("{path}.credentialSecretRef.name"), "must name the Secret with the site's credentials");
+    }
+    if spec.network_type != "kube-ovn" {
+        let message = format!(
+            "{:?} is not supported; use \"kube-ovn\" with any network plugin, because the provider installs none",
+            spec.network_type
+        );
+        errors.add(format!("{path}.networkType"), message);
+    }
+    if balancer.type_ == LoadBalancerType::Internal && !balancer.vrid.is_some_and(|vrid| (1..=255).contains(&vrid)) {
+        errors.add(format!("{path}.controlPlaneLoadBalancer.vrid"), "must be 1 to 255 when type is internal");
+    }
+}
+
+/// Validates a `DCSClusterTemplate`. Addresses are not validated, because patches of the ClusterClass set them. `old`
+/// is `None` for dry runs, which may change the spec.
+pub fn cluster_template(old: Option<&DCSClusterTemplate>, new: &DCSClusterTemplate) -> ValidationResult {
+    let alone = |template: &DCSClusterTemplate| {
+        let mut errors = Errors::default();
+        cluster_spec(&template.spec.template.spec, "spec.template.spec", &mut errors);
+        template_metadata(template.spec.template.metadata.as_ref(), &mut errors);
+        errors
+    };
+    let mut errors = alone(new).of_update(new, old, alone);
+    if old.is_some_and(|old| old.spec.template.spec != new.spec.template.spec) {
+        errors.add(
+            "spec.template.spec",
+            "cannot be changed; create another template and refer to it in the ClusterClass",
+        );
+    }
+    errors.into_result(Vec::new())
+}
+
+/// Rejects changes of fields on which existing machines depend.
+fn fixed_when_provisioned(old: &DCSCluster, new: &DCSCluster, errors: &mut Errors) {
+    let status = old.status.clone().unwrap_or_default();
+    if status.ready != Some(true) {
+        return;
+    }
+    let (before, after) = (&old.spec, &new.spec);
+    for (field, same) in [
+        (
+            "spec.controlPlaneLoadBalancer",
+            load_balancer::is_same(&before.control_plane_load_balancer, &after.control_plane_load_balancer),
+        ),
+        (
+            "spec.controlPlaneEndpoint",
+            before.control_plane_endpoint.is_none() || before.control_plane_endpoint == after.control_plane_endpoint,
+        ),
+        (
+            "spec.encryptionProviderConfigRef",
+            before.encryption_provider_config_ref == after.encryption_provider_config_ref,
+        ),
+        ("spec.networkType", before.network_type == after.network_type),
+        ("spec.site", before.site.is_none() || before.site == after.site),
+    ] {
+        if !same {
+            errors.add(field, "cannot be changed once the infrastructure is ready; create another cluster instead");
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! `cargo xtask bench`: builds releases of all binaries, and is replaced by the measurement.
+
+use std::{os::unix::process::CommandExt, process::ExitCode};
+
+use anyhow::{Context, Result, bail};
+use xtask::{fleet::Managers, progress::Progress, toolchain::Needs};
+
+use crate::{
+    Bench, Dcs, Fleet,
+    environment::{Build, prepare, sandbox_problem},
+};
+
+/// Measures the creation and the cost of one cluster.
+pub fn cluster(options: &Bench, progress: &Progress) -> Result<ExitCode> {
+    if let Some(problem) = sandbox_problem() {
+        bail!("sandbox guests cannot run on this host: {problem}");
+    }
+    let prepared = prepare(options.assets.assets.as_deref(), Needs::NODES, Build::Release, true, progress)?;
+    prepared.build_images(None)?;
+    let mut e2e = prepared.e2e();
+    options.replicas.pass(e2e.arg("bench"), None);
+    Err(e2e.exec()).context("cannot start the measurement")
+}
+
+/// Measures a fleet on memory guests, optionally also with upstream's kubeadm providers.
+pub fn fleet(fleet: &Fleet, progress: &Progress) -> Result<ExitCode> {
+    let needs = Needs { nodes: false, upstream: fleet.options.runs().contains(&Managers::Upstream) };
+    let mut e2e = prepare(fleet.assets.assets.as_deref(), needs, Build::Release, false, progress)?.e2e();
+    e2e.arg("fleet").args(fleet.options.arguments());
+    Err(e2e.exec()).context("cannot start the measurement")
+}
+
+/// Measures the creation of many machines.
+pub fn dcs(dcs: &Dcs, progress: &Progress) -> Result<ExitCode> {
+    let mut e2e = prepare(dcs.assets.assets.as_deref(), Needs::default(), Build::Release, false, progress)?.e2e();
+    // The API server limits the rate of new machines. Fewer garbage collections leave more CPU time for that.
+    e2e.env("GOGC", "400").arg("dcs").args(dcs.options.arguments());
+    Err(e2e.exec()).context("cannot start the measurement")
+}
