@@ -89,7 +89,10 @@ fn create_node(device: &Path, minor: u32) -> Result<()> {
 
 /// Detaches a loop device. If it is mounted, the kernel detaches it after the last unmount.
 pub async fn detach(minor: u32) -> Result<()> {
-    command::output(Command::new("losetup").arg("--detach").arg(format!("/dev/loop{minor}"))).await.map(drop)
+    let result = command::output(Command::new("losetup").arg("--detach").arg(format!("/dev/loop{minor}"))).await;
+    // The end of its VM can detach the device at the same time.
+    let is_attached = Path::new(BLOCK_DEVICES).join(format!("loop{minor}/loop/backing_file")).exists();
+    if is_attached { result.map(drop) } else { Ok(()) }
 }
 
 /// Returns the loop devices whose backing file is in a directory.
