@@ -2,7 +2,8 @@
 //! flannel.
 //!
 //! Each directory in `e2e/toolchain/` contains a `go.mod` and `go.sum`, which pin upstream's modules as Go `tool`
-//! dependencies. Binaries are cached by the content of these files and the build settings.
+//! dependencies. Binaries are cached by the content of these files and the build settings. The modules of an
+//! environment pin the same versions of the libraries that they share, so that Go compiles those once.
 
 use std::{
     env, fs,
@@ -39,11 +40,15 @@ enum Stamp {
     Variable(&'static str),
 }
 
+/// The tag with which Cluster API is released. It selects how `k8s.io/apimachinery` stores managed fields in memory,
+/// so a module without it would compile all libraries of Kubernetes again.
+const SHARED_TAG: &str = "fieldsv1string";
+
 const KUBERNETES: Module = Module {
     folder: "kubernetes",
     versioned_by: "k8s.io/kubernetes",
     stamp: Stamp::Git("k8s.io/component-base/version"),
-    tags: "",
+    tags: SHARED_TAG,
     binaries: &[
         ("kubectl", "k8s.io/kubernetes/cmd/kubectl"),
         ("kube-apiserver", "k8s.io/kubernetes/cmd/kube-apiserver"),
@@ -57,7 +62,7 @@ const KUBERNETES: Module = Module {
 };
 
 /// The previous minor version of Kubernetes, for upgrades of sandbox guests.
-const PREVIOUS_KUBERNETES: Module = Module { folder: "kubernetes-previous", ..KUBERNETES };
+const PREVIOUS_KUBERNETES: Module = Module { folder: "kubernetes-previous", tags: "", ..KUBERNETES };
 
 /// The modules of environments, in the order of their builds.
 pub const MODULES: &[Module] = &[
@@ -74,7 +79,7 @@ pub const MODULES: &[Module] = &[
         folder: "cluster-api",
         versioned_by: "sigs.k8s.io/cluster-api",
         stamp: Stamp::Git("sigs.k8s.io/cluster-api/version"),
-        tags: "fieldsv1string",
+        tags: SHARED_TAG,
         binaries: &[
             ("capi-manager", "sigs.k8s.io/cluster-api/core"),
             ("clusterctl", "sigs.k8s.io/cluster-api/cmd/clusterctl"),
@@ -99,7 +104,7 @@ pub const MODULES: &[Module] = &[
         folder: "coredns",
         versioned_by: "github.com/coredns/coredns",
         stamp: Stamp::None,
-        tags: "",
+        tags: SHARED_TAG,
         binaries: &[("coredns", ".")],
         omits: &[],
     },
@@ -107,7 +112,7 @@ pub const MODULES: &[Module] = &[
         folder: "flannel",
         versioned_by: "github.com/flannel-io/flannel",
         stamp: Stamp::Variable("github.com/flannel-io/flannel/pkg/version.Version"),
-        tags: "",
+        tags: SHARED_TAG,
         binaries: &[("flanneld", "github.com/flannel-io/flannel")],
         // The templates use VXLAN. These backends need cgo, and the SDK of a cloud that not every module proxy serves.
         omits: &["pkg/backend/udp", "pkg/backend/tencentvpc"],
@@ -246,7 +251,10 @@ impl Module {
             .env("CGO_ENABLED", "0")
             .env("GOTOOLCHAIN", "local")
             .env("GOFLAGS", "-buildvcs=false")
-            .args(["build", "-v", "-mod=readonly", "-trimpath", "-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
+            // Fewer garbage collections in the compiler, and no debug information that the linker would drop.
+            .env("GOGC", "400")
+            .args(["build", "-v", "-mod=readonly", "-trimpath", "-gcflags=all=-dwarf=false"])
+            .args(["-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
             .arg(&part);
         build.arg(if self.omits.is_empty() { package.into() } else { self.write_main(into)? });
         command::run(&mut build, &stage).with_context(|| format!("building {binary} from {}", self.folder))?;
