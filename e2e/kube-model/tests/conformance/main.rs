@@ -29,7 +29,7 @@ use crate::cluster::Cluster;
 /// A check of an API server.
 pub type Check = Box<dyn FnOnce(Cluster) -> BoxFuture<'static, ()>>;
 
-/// Lists async functions as checks.
+/// Lists async functions as checks. Each is also a test of the model, which can be selected by its name.
 #[macro_export]
 macro_rules! checks {
     ($($name:ident),* $(,)?) => {
@@ -42,6 +42,15 @@ macro_rules! checks {
                 }),
             )),*];
             checks.into_iter().map(|(name, check)| (name.replace('_', " "), check))
+        }
+
+        mod model {
+            $(#[tokio::test]
+            async fn $name() {
+                let client = $crate::cluster::model();
+                $crate::cluster::install(&client).await;
+                super::$name(&$crate::cluster::Cluster::create(client, "model", "check").await).await;
+            })*
         }
     };
 }
@@ -62,11 +71,6 @@ async fn run(client: &Client, run: &str) {
         .collect()
         .await;
     assert!(failed.is_empty(), "failed: {failed:?}");
-}
-
-#[tokio::test]
-async fn model_passes_all_checks() {
-    run(&cluster::model(), "model").await;
 }
 
 #[tokio::test]

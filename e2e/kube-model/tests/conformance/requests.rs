@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    Check,
+    checks,
     cluster::{Answer, Cluster, owners},
 };
 
@@ -95,16 +94,16 @@ impl Request {
     }
 }
 
-async fn run(c: Cluster, requests: Vec<Request>) {
+async fn run(c: &Cluster, requests: Vec<Request>) {
     let mut saved: Saved = [("namespace".to_owned(), json!(c.namespace))].into();
     for request in requests {
-        let mut answer = request.send(&c, &saved).await;
+        let mut answer = request.send(c, &saved).await;
         for _ in 0..600 {
             if !request.call.starts_with("GET") || request.accepts(&answer, &saved) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
-            answer = request.send(&c, &saved).await;
+            answer = request.send(c, &saved).await;
         }
         assert!(request.accepts(&answer, &saved), "{request:?}: {answer:?}");
         for (name, pointer) in &request.save {
@@ -113,7 +112,60 @@ async fn run(c: Cluster, requests: Vec<Request>) {
     }
 }
 
-pub fn checks() -> impl Iterator<Item = (String, Check)> {
-    let checks: BTreeMap<String, Vec<Request>> = serde_saphyr::from_str(include_str!("requests.yaml")).unwrap();
-    checks.into_iter().map(|(name, requests)| (name, Box::new(|c| run(c, requests).boxed()) as Check))
+fn lists() -> BTreeMap<String, Vec<Request>> {
+    serde_saphyr::from_str(include_str!("requests.yaml")).unwrap()
+}
+
+/// Makes a check of each list of requests.
+macro_rules! lists {
+    ($($name:ident,)*) => {
+        $(async fn $name(c: &Cluster) {
+            run(c, lists().remove(stringify!($name)).unwrap()).await;
+        })*
+        checks!($($name),*);
+    };
+}
+
+lists! {
+    created_object_is_returned,
+    taken_name_is_rejected,
+    missing_object_is_not_found,
+    invalid_metadata_is_rejected,
+    stale_update_conflicts,
+    unchanged_write_keeps_version,
+    update_of_other_object_is_rejected,
+    generation_counts_spec_changes,
+    status_subresource_writes_only_status,
+    unknown_fields_are_pruned_and_defaults_set,
+    invalid_custom_resource_is_rejected,
+    lease_is_created_by_update,
+    secret_data_is_encoded,
+    versions_return_the_same_object,
+    updates_are_recorded_in_managed_fields,
+    json_patch_is_atomic,
+    merge_patch_with_stale_version_conflicts,
+    apply_creates_object_and_owns_its_fields,
+    unchanged_apply_writes_nothing,
+    conflict_names_field_and_manager,
+    force_takes_over_fields,
+    omitted_fields_are_removed_unless_owned_by_others,
+    status_is_applied_separately,
+    built_in_lists_are_merged_by_key,
+    apply_with_stale_version_or_uid_conflicts,
+    malformed_applies_are_rejected,
+    ownership_is_kept_between_versions,
+    deletion_returns_status,
+    preconditions_are_checked,
+    finalizers_delay_deletion,
+    background_deletion_deletes_dependents,
+    dependent_with_other_owner_is_kept,
+    namespace_is_deleted_with_its_objects,
+    lists_are_sorted_by_name,
+    lists_at_resource_versions,
+    selectors_filter_lists,
+}
+
+#[test]
+fn has_a_check_for_each_list() {
+    assert_eq!(checks().count(), lists().len(), "add the new names to `lists!`");
 }

@@ -1,6 +1,6 @@
 # Checks as requests with their expected responses. `requests.rs` describes the fields.
 
-created object is returned:
+created_object_is_returned:
 - call: POST configmaps
   body: {metadata: {name: a}, data: {x: "1"}}
   code: 201
@@ -8,7 +8,7 @@ created object is returned:
   save: {created: "", uid: /metadata/uid, time: /metadata/creationTimestamp}
 - {call: GET configmaps/a, has: {"": $created}}
 
-taken name is rejected:
+taken_name_is_rejected:
 - {call: POST widgets, body: &finalized {metadata: {name: w, finalizers: [model.test/f]}}}
 - call: POST widgets
   body: *finalized
@@ -18,7 +18,7 @@ taken name is rejected:
 - {call: POST widgets, body: *finalized, error: [409, AlreadyExists, "object is being deleted: "]}
 - {call: MERGE widgets/w, body: {metadata: {finalizers: null}}}
 
-missing object is not found:
+missing_object_is_not_found:
 - {call: GET configmaps/a, error: [404, NotFound, 'configmaps "a" not found']}
 - {call: PUT configmaps/a, body: {metadata: {name: a}}, error: [404, NotFound, 'configmaps "a" not found']}
 - {call: MERGE configmaps/a, body: {}, error: [404, NotFound, 'configmaps "a" not found']}
@@ -29,7 +29,7 @@ missing object is not found:
 - {call: GET /apis/model.test/v1/gadgets, code: 404}
 - {call: GET /apis/model.test/v7/widgets, code: 404}
 
-invalid metadata is rejected:
+invalid_metadata_is_rejected:
 - call: POST configmaps
   body: {metadata: {name: Bad}}
   error: [422, Invalid, "is invalid: "]
@@ -65,7 +65,7 @@ invalid metadata is rejected:
 - call: GET /apis/rbac.authorization.k8s.io/v1/namespaces/$namespace/roles/kubeadm%3Ax
   has: {/metadata/name: "kubeadm:x"}
 
-stale update conflicts:
+stale_update_conflicts:
 - {call: POST configmaps, body: {metadata: {name: a}, data: {x: "1"}}, save: {first: ""}}
 - {call: PUT configmaps/a, body: $first, change: {data: {x: "2"}}}
 - call: PUT configmaps/a
@@ -82,7 +82,7 @@ stale update conflicts:
   body: {metadata: {name: w}, spec: {size: 1}}
   error: [422, Invalid, "metadata.resourceVersion: Invalid value: 0: must be specified for an update"]
 
-unchanged write keeps version:
+unchanged_write_keeps_version:
 - {call: POST configmaps, body: {metadata: {name: a}, data: {x: "1"}}, save: {first: ""}}
 - {call: PUT configmaps/a, body: $first, has: {"": $first}}
 - {call: MERGE configmaps/a, body: {metadata: {labels: {}}}, has: {"": $first}}
@@ -90,7 +90,7 @@ unchanged write keeps version:
 - {call: PUT widgets/a, body: $first, has: {"": $first}}
 - {call: MERGE widgets/a, body: {metadata: {labels: {}}}, has: {"": $first}}
 
-update of other object is rejected:
+update_of_other_object_is_rejected:
 - {call: POST configmaps, body: {metadata: {name: a}}, save: {object: ""}}
 - call: PUT configmaps/a
   body: $object
@@ -106,7 +106,7 @@ update of other object is rejected:
   body: {apiVersion: model.test/v1beta1, metadata: {name: w}}
   error: [400, BadRequest, does not match the expected API version]
 
-generation counts spec changes:
+generation_counts_spec_changes:
 - {call: POST widgets, body: {metadata: {name: w}, spec: {size: 1}}}
 - {call: MERGE widgets/w, body: {metadata: {labels: {a: b}}}, has: {/metadata/generation: 1}}
 - {call: MERGE widgets/w, body: {spec: {size: 2}}, has: {/metadata/generation: 2}}
@@ -119,7 +119,7 @@ generation counts spec changes:
   body: {status: {a: 2}}
   has: {/metadata/generation: 2}
 
-status subresource writes only status:
+status_subresource_writes_only_status:
 - call: POST widgets
   body: {metadata: {name: w}, spec: {size: 1}, status: {phase: a}}
   has: {/status: null}
@@ -139,7 +139,7 @@ status subresource writes only status:
   has: {/status/phase: Running, /metadata/labels/a: b, /spec/unschedulable: null}
 - {call: DELETE /api/v1/nodes/node-$namespace}
 
-unknown fields are pruned and defaults set:
+unknown_fields_are_pruned_and_defaults_set:
 - call: POST widgets
   body:
     metadata: {name: w}
@@ -147,7 +147,7 @@ unknown fields are pruned and defaults set:
   has: {/spec: &pruned {mode: fast, ports: [{name: a, protocol: TCP}], open: {any: {thing: null}}}}
 - {call: MERGE widgets/w, body: {spec: {typo: 1}}, has: {/spec: *pruned}}
 
-invalid custom resource is rejected:
+invalid_custom_resource_is_rejected:
 - call: POST widgets
   body: {metadata: {name: w}, spec: {size: big}}
   error: [422, Invalid, 'Widget.model.test "w" is invalid: spec.size: ']
@@ -169,18 +169,18 @@ invalid custom resource is rejected:
   error: [422, Invalid, 'Widget.model.test "w" is invalid: spec.ports[1]: ']
   has: {/details/causes/0/field: "spec.ports[1]", /details/causes/0/reason: FieldValueDuplicate}
 
-lease is created by update:
+lease_is_created_by_update:
 - call: PUT /apis/coordination.k8s.io/v1/namespaces/$namespace/leases/l
   body: &lease {metadata: {name: l}, spec: {holderIdentity: me}}
   code: 201
 - {call: PUT /apis/coordination.k8s.io/v1/namespaces/$namespace/leases/l, body: *lease, code: 422}
 
-secret data is encoded:
+secret_data_is_encoded:
 - call: POST secrets
   body: {metadata: {name: s}, stringData: {a: text}, data: {b: Yg==}}
   has: {/data: {a: dGV4dA==, b: Yg==}, /type: Opaque, /stringData: null}
 
-versions return the same object:
+versions_return_the_same_object:
 - call: POST widgets
   body: {metadata: {name: w}, spec: {size: 3}}
   save: {spec: /spec, version: /metadata/resourceVersion}
@@ -189,7 +189,7 @@ versions return the same object:
 - {call: MERGE /apis/model.test/v1beta1/namespaces/$namespace/widgets/w, body: {spec: {size: 4}}}
 - {call: GET widgets/w, has: {/spec/size: 4}}
 
-updates are recorded in managed fields:
+updates_are_recorded_in_managed_fields:
 - {call: "POST configmaps?fieldManager=creator", body: {metadata: {name: a}, data: {x: "1"}}}
 - call: MERGE configmaps/a
   body: {data: {x: "2", y: "1"}}
@@ -198,7 +198,7 @@ updates are recorded in managed fields:
   - [creator, Update, null, {"f:data": {}}]
 - {call: MERGE configmaps/a, body: {metadata: {managedFields: [{}]}}, owners: []}
 
-json patch is atomic:
+json_patch_is_atomic:
 - {call: POST configmaps, body: {metadata: {name: a}, data: {x: "1"}}}
 - call: JSON configmaps/a
   body: [{op: test, path: /data/x, value: "1"}, {op: add, path: /data/y, value: "1"}]
@@ -209,7 +209,7 @@ json patch is atomic:
   error: [422, Invalid, ""]
 - {call: GET configmaps/a, has: {"": $patched}}
 
-merge patch with stale version conflicts:
+merge_patch_with_stale_version_conflicts:
 - {call: POST configmaps, body: {metadata: {name: a}}, save: {version: /metadata/resourceVersion}}
 - {call: MERGE configmaps/a, body: {metadata: {resourceVersion: $version, annotations: {a: "1"}}}}
 - call: MERGE configmaps/a
@@ -221,7 +221,7 @@ merge patch with stale version conflicts:
   body: {metadata: {resourceVersion: $version, annotations: {a: "2"}}}
   error: [409, Conflict, has been modified]
 
-apply creates object and owns its fields:
+apply_creates_object_and_owns_its_fields:
 - call: APPLY widgets/w?fieldManager=me
   body:
     metadata: {name: w, labels: {l: "1"}}
@@ -242,11 +242,11 @@ apply creates object and owns its fields:
         "f:open": {"f:k": {".": {}, "f:l": {}}}
         "f:texts": {"f:t": {}}
 
-unchanged apply writes nothing:
+unchanged_apply_writes_nothing:
 - {call: "APPLY widgets/w?fieldManager=me", body: &size {metadata: {name: w}, spec: {size: 1}}, save: {first: ""}}
 - {call: "APPLY widgets/w?fieldManager=me", body: *size, code: 200, has: {"": $first}}
 
-conflict names field and manager:
+conflict_names_field_and_manager:
 - {call: "APPLY widgets/w?fieldManager=one", body: {metadata: {name: w}, spec: {size: 1}}}
 - call: APPLY widgets/w?fieldManager=two
   body: {metadata: {name: w}, spec: {size: 2}}
@@ -258,7 +258,7 @@ conflict names field and manager:
   body: {metadata: {name: v}, spec: {ports: [{name: a, port: 2}]}}
   error: [409, Conflict, '.spec.ports[name="a"].port']
 
-force takes over fields:
+force_takes_over_fields:
 - {call: "APPLY widgets/w?fieldManager=one", body: {metadata: {name: w}, spec: {size: 1, mode: slow}}}
 - call: APPLY widgets/w?fieldManager=two&force=true
   body: {metadata: {name: w}, spec: {size: 2}}
@@ -267,7 +267,7 @@ force takes over fields:
   - [one, Apply, null, {"f:spec": {"f:mode": {}}}]
   - [two, Apply, null, {"f:spec": {"f:size": {}}}]
 
-omitted fields are removed unless owned by others:
+omitted_fields_are_removed_unless_owned_by_others:
 - call: APPLY widgets/w?fieldManager=me
   body: {metadata: {name: w}, spec: {size: 1, texts: {a: "1", b: "1"}, tags: [x], ports: [{name: p}]}}
 - {call: "APPLY widgets/w?fieldManager=other", body: {metadata: {name: w}, spec: {tags: [x]}}}
@@ -276,7 +276,7 @@ omitted fields are removed unless owned by others:
   body: {metadata: {name: w}, spec: {texts: {b: "1"}}}
   has: {/spec: {size: 2, mode: fast, tags: [x], texts: {b: "1"}}}
 
-status is applied separately:
+status_is_applied_separately:
 - {call: "APPLY widgets/w?fieldManager=me", body: {metadata: {name: w}, spec: {size: 1}}}
 - call: APPLY widgets/w/status?fieldManager=me
   body: {metadata: {name: w}, status: {conditions: [{type: A, status: "True"}]}}
@@ -301,7 +301,7 @@ status is applied separately:
   body: {metadata: {name: missing}, status: {conditions: [{type: A, status: "True"}]}}
   error: [404, NotFound, 'widgets.model.test "missing" not found']
 
-built-in lists are merged by key:
+built_in_lists_are_merged_by_key:
 - {call: POST /api/v1/nodes, body: {metadata: {name: applied-$namespace}}}
 - call: APPLY /api/v1/nodes/applied-$namespace/status?fieldManager=one
   body:
@@ -318,7 +318,7 @@ built-in lists are merged by key:
   has: {/status/conditions/1/status: "True", /status/conditions/2: null}
 - {call: DELETE /api/v1/nodes/applied-$namespace}
 
-apply with stale version or uid conflicts:
+apply_with_stale_version_or_uid_conflicts:
 - call: APPLY configmaps/a?fieldManager=me
   body: {metadata: {name: a, uid: old}, data: {x: "1"}}
   error: [409, Conflict, uid mismatch]
@@ -332,7 +332,7 @@ apply with stale version or uid conflicts:
   body: {metadata: {name: a, resourceVersion: $version}, data: {x: "2"}}
   has: {/data/x: "2"}
 
-malformed applies are rejected:
+malformed_applies_are_rejected:
 - call: APPLY widgets/w
   body: {metadata: {name: w}}
   error: [422, Invalid, "fieldManager: Required value"]
@@ -346,20 +346,20 @@ malformed applies are rejected:
   body: {metadata: {name: w, managedFields: []}}
   error: [400, BadRequest, metadata.managedFields must be nil]
 
-ownership is kept between versions:
+ownership_is_kept_between_versions:
 - {call: "APPLY widgets/w?fieldManager=me", body: {metadata: {name: w}, spec: {size: 1, texts: {a: "1"}}}}
 - call: APPLY /apis/model.test/v1beta1/namespaces/$namespace/widgets/w?fieldManager=me
   body: {apiVersion: model.test/v1beta1, kind: Widget, metadata: {name: w}, spec: {size: 1}}
   has: {/spec/texts: null, /metadata/managedFields/0/apiVersion: model.test/v1beta1}
   owners: [[me, Apply, null, {"f:spec": {"f:size": {}}}]]
 
-deletion returns status:
+deletion_returns_status:
 - {call: POST widgets, body: {metadata: {name: w}}, save: {uid: /metadata/uid}}
 - call: DELETE widgets/w
   has: {/status: Success, /details: {name: w, group: model.test, kind: widgets, uid: $uid}}
 - {call: GET widgets/w, code: 404}
 
-preconditions are checked:
+preconditions_are_checked:
 - call: POST configmaps
   body: {metadata: {name: a}}
   save: {uid: /metadata/uid, version: /metadata/resourceVersion}
@@ -369,7 +369,7 @@ preconditions are checked:
   error: [409, Conflict, in the precondition]
 - {call: DELETE configmaps/a, body: {preconditions: {uid: $uid, resourceVersion: $version}}}
 
-finalizers delay deletion:
+finalizers_delay_deletion:
 - call: POST widgets
   body: {metadata: {name: w, finalizers: [model.test/a, model.test/b]}, spec: {size: 1}}
 - call: DELETE widgets/w
@@ -384,7 +384,7 @@ finalizers delay deletion:
 - {call: MERGE widgets/w, body: {metadata: {finalizers: null}}}
 - {call: GET widgets/w, code: 404}
 
-background deletion deletes dependents:
+background_deletion_deletes_dependents:
 - {call: POST widgets, body: {metadata: {name: owner}}, save: {uid: /metadata/uid}}
 - call: POST configmaps
   body:
@@ -394,7 +394,7 @@ background deletion deletes dependents:
 - {call: GET configmaps/one, code: 404}
 - {call: GET configmaps/other, code: 404}
 
-dependent with other owner is kept:
+dependent_with_other_owner_is_kept:
 - {call: POST widgets, body: {metadata: {name: owner}}, save: {uid: /metadata/uid}}
 - {call: POST widgets, body: {metadata: {name: second}}, save: {second: /metadata/uid}}
 - call: POST configmaps
@@ -407,7 +407,7 @@ dependent with other owner is kept:
 - {call: DELETE widgets/owner, body: {propagationPolicy: Background}}
 - {call: GET configmaps/other, has: {/metadata/ownerReferences/0/name: second, /metadata/ownerReferences/1: null}}
 
-namespace is deleted with its objects:
+namespace_is_deleted_with_its_objects:
 - {call: POST /api/v1/namespaces, body: {metadata: {name: $namespace-2}}}
 - call: POST /api/v1/namespaces/$namespace-2/configmaps
   body: {metadata: {name: a, finalizers: [model.test/f]}}
@@ -419,7 +419,7 @@ namespace is deleted with its objects:
 - {call: MERGE /api/v1/namespaces/$namespace-2/configmaps/a, body: {metadata: {finalizers: null}}}
 - {call: GET /api/v1/namespaces/$namespace-2, code: 404}
 
-lists are sorted by name:
+lists_are_sorted_by_name:
 - {call: POST widgets, body: {metadata: {name: b}}}
 - {call: POST widgets, body: {metadata: {name: a.b}}}
 - {call: POST widgets, body: {metadata: {name: a-b}}}
@@ -436,14 +436,14 @@ lists are sorted by name:
 - {call: POST configmaps, body: {metadata: {name: a}}}
 - {call: "GET configmaps?fieldSelector=metadata.name%3Da", has: {/kind: ConfigMapList, /items/0/kind: null}}
 
-lists at resource versions:
+lists_at_resource_versions:
 - {call: POST widgets, body: {metadata: {name: a}}}
 - {call: POST widgets, body: {metadata: {name: b}}}
 # The watch cache of a real server may be older.
 - {call: "GET widgets?resourceVersion=0", has: {/items/0/metadata/name: a, /items/1/metadata/name: b}}
 - {call: "GET widgets?resourceVersion=9000000000", error: [504, Timeout, "Too large resource version: 9000000000"]}
 
-selectors filter lists:
+selectors_filter_lists:
 - {call: POST secrets, body: {metadata: {name: a, labels: {app: x, "n": "1"}}, type: A}}
 - {call: POST secrets, body: {metadata: {name: b, labels: {app: "y"}}, type: B}}
 - {call: POST secrets, body: {metadata: {name: c}, type: B}}
