@@ -363,3 +363,16 @@ async fn wait_for_cache_sync(caches: &[Arc<dyn CacheStatus>]) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+    #[test]
+    fn raises_the_limit_of_open_files() {
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum.map(|maximum| maximum - 1), maximum }).unwrap();
+        super::raise_file_limit();
+        assert_eq!(getrlimit(Resource::Nofile).current, maximum);
+    }
+}

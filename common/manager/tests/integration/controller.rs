@@ -12,6 +12,7 @@ use manager::{
     clock::SystemClock,
     metrics::Metrics,
     random::SystemRandom,
+    webhook::Webhooks,
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -37,6 +38,8 @@ enum Behavior {
     Fail(ErrorCategory),
     Panic,
     Write,
+    /// Ends when the test has removed this behavior.
+    Hold,
 }
 
 #[derive(Clone)]
@@ -56,6 +59,11 @@ impl Reconciler for Recorder {
             Behavior::Take(time) => tokio::time::sleep(time).await,
             Behavior::Fail(category) => return Err(ReconcileError::new(category, "as the test wants it")),
             Behavior::Panic => panic!("as the test wants it"),
+            Behavior::Hold => {
+                while self.behaviors.lock().contains_key(key.name.as_str()) {
+                    after(0.01).await;
+                }
+            }
             Behavior::Write => {
                 self.writer.merge_unchecked::<ConfigMap>(key, &json!({"data": {"by": "us"}})).await?;
             }
@@ -74,6 +82,10 @@ struct Process {
 
 /// Creates a manager without caches and controllers, and the API server that it connects to.
 fn manager(flags: &[&str]) -> (Manager, Stub) {
+    manager_with(flags, |default| default)
+}
+
+pub fn manager_with(flags: &[&str], change: impl FnOnce(Dependencies) -> Dependencies) -> (Manager, Stub) {
     let (client, stub) = stub();
     let basic = ["test", "--health-addr=127.0.0.1:0", "--diagnostics-address=127.0.0.1:0", "--insecure-diagnostics"];
     let args = Cli::parse_from(basic.iter().chain(flags)).manager;
@@ -91,11 +103,15 @@ fn manager(flags: &[&str]) -> (Manager, Stub) {
         crashes: None,
         metrics: Arc::default(),
     };
-    (Manager::with_dependencies(args, identity, dependencies), stub)
+    (Manager::with_dependencies(args, identity, change(dependencies)), stub)
 }
 
 async fn process(flags: &[&str], behaviors: &[(&'static str, Behavior)]) -> Process {
-    let (mut manager, stub) = manager(flags);
+    let (manager, stub) = manager(flags);
+    start(manager, stub, behaviors).await
+}
+
+async fn start(mut manager: Manager, stub: Stub, behaviors: &[(&'static str, Behavior)]) -> Process {
     let metrics = manager.metrics();
     let recorder = Recorder {
         behaviors: Arc::new(Mutex::new(behaviors.iter().copied().collect())),
@@ -265,4 +281,35 @@ async fn shutdown_aborts_reconcile_after_timeout() {
     process.running.wait().await.unwrap();
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
     assert!(process.recorder.ended.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn backs_off_after_repeated_conflicts() {
+    let mut process = process(&[], &[("a", Behavior::Fail(ErrorCategory::Conflict))]).await;
+    let _watch = process.stub.next().await.list(&[object("a", 1)], 1);
+    after(60.0).await;
+    assert!((6..20).contains(&process.reconciles().len()), "{}", process.reconciles().len());
+}
+
+#[tokio::test]
+async fn serves_webhooks_until_the_last_reconcile_has_ended() {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let (dir, pair) = (tempfile::tempdir().unwrap(), rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap());
+    std::fs::write(dir.path().join("tls.crt"), pair.cert.pem()).unwrap();
+    std::fs::write(dir.path().join("tls.key"), pair.signing_key.serialize_pem()).unwrap();
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let flags = [format!("--webhook-port={port}"), format!("--webhook-cert-dir={}", dir.path().display())];
+    let (mut manager, stub) = manager(&["--webhook-bind-address=127.0.0.1", &flags[0], &flags[1]]);
+    manager.webhooks(Webhooks::default().mutate("/mutate", |_, _| Ok(())));
+    let mut process = start(manager, stub, &[("a", Behavior::Hold)]).await;
+    let (address, _watch) = (process.running.webhooks.unwrap(), process.stub.next().await.list(&[object("a", 1)], 1));
+    while process.reconciles().is_empty() {
+        after(0.01).await;
+    }
+    process.running.shutdown().begin();
+    after(0.2).await;
+    assert!(TcpStream::connect(address).await.is_ok());
+    process.recorder.behaviors.lock().clear();
+    process.running.wait().await.unwrap();
+    assert!(TcpStream::connect(address).await.is_err());
 }

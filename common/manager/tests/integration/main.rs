@@ -6,3 +6,4 @@ mod controller;
 mod informer;
 mod leader;
 mod stub;
+mod workload;

@@ -59,6 +59,11 @@ impl Stub {
         next.expect("a request comes").expect("the client lives")
     }
 
+    /// Returns the next request, or `None` once the client is dropped.
+    pub async fn next_or_end(&mut self) -> Option<StubRequest> {
+        self.requests.recv().await
+    }
+
     /// Returns whether no request arrives within `time`.
     pub async fn is_quiet_for(&mut self, time: Duration) -> bool {
         tokio::time::timeout(time, self.requests.recv()).await.is_err()

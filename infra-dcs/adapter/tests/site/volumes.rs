@@ -277,3 +277,23 @@ async fn sets_name_properties_and_mark_of_adopted_volume() {
         assert_eq!(marked["volumes"][0]["customProperties"]["capi-dcs"], "ns/pool/10.0.0.7/0");
     }
 }
+
+#[tokio::test]
+async fn marks_only_the_volume_of_the_same_disk_again() {
+    for (resource, expected) in [(owner().resource, None), ("ns/other".to_owned(), Some(Reason::Conflict))] {
+        let own = volume(NAME, &owner().resource, false);
+        let stub = Stub::start(move |call| {
+            let written = call.is("POST", "/properties/custom").then(|| Reply::json(json!({})));
+            written.or_else(|| site(call, std::slice::from_ref(&own)))
+        })
+        .await;
+        let (service, session) = at(&stub).await;
+        let owner = Some(v1::Owner { resource, management_cluster: "next".into(), ..owner() });
+        let outcome =
+            seen(service.mark_volume(Request::new(v1::MarkVolumeRequest { session, urn: URN.into(), owner })).await);
+        assert_eq!(outcome.err().map(|error| error.reason), expected);
+        let written =
+            stub.calls(|call| call.is("POST", "/properties/custom") && call.body.to_string().contains("next"));
+        assert_eq!(written.len(), usize::from(expected.is_none()));
+    }
+}

@@ -1,0 +1,118 @@
+//! Connections to a workload cluster whose responses the test controls.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures::SinkExt;
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+use kube::Config;
+use manager::{
+    Dependencies, ObjectKey,
+    client::{Clients, WorkloadClientFactory},
+    workload::WorkloadClusters,
+};
+use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::sleep,
+};
+use tokio_tungstenite::tungstenite::handshake::server::{Request, Response};
+
+use crate::{controller::manager_with, stub::stub};
+
+fn cluster() -> ObjectKey {
+    ObjectKey::new("ns", "c")
+}
+
+/// Returns the connections of a manager whose management cluster has a kubeconfig with this server.
+fn clusters(server: &str, factory: Option<WorkloadClientFactory>) -> WorkloadClusters {
+    let (manager, mut management) = manager_with(&[], |default| Dependencies {
+        workload_client_factory: factory.unwrap_or(default.workload_client_factory),
+        ..default
+    });
+    let kubeconfig = json!({
+        "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+        "clusters": [{"name": "c", "cluster": {"server": server}}],
+    });
+    let data = BTreeMap::from([("value".to_owned(), ByteString(kubeconfig.to_string().into_bytes()))]);
+    let secret = json!(Secret { data: Some(data), ..Secret::default() });
+    tokio::spawn(async move {
+        while let Some(request) = management.next_or_end().await {
+            request.json(&secret);
+        }
+    });
+    manager.workload()
+}
+
+/// Returns the connections to a cluster that answers after a delay, and a value that lives as long as its client.
+fn answering_after(delay: Duration) -> (WorkloadClusters, Weak<()>) {
+    let alive = Arc::new(());
+    let (weak, alive) = (Arc::downgrade(&alive), parking_lot::Mutex::new(Some(alive)));
+    let factory = move |_: Config| {
+        let (client, mut server) = stub();
+        let alive = alive.lock().take();
+        tokio::spawn(async move {
+            while let Some(request) = server.next_or_end().await {
+                sleep(delay).await;
+                request.fail(403, "Forbidden", 0);
+            }
+            drop(alive);
+        });
+        Ok(Clients { call: client.clone(), stream: client })
+    };
+    (clusters("http://127.0.0.1:1", Some(Arc::new(factory))), weak)
+}
+
+#[tokio::test(start_paused = true)]
+async fn reaches_a_slow_cluster_with_the_next_reconcile() {
+    let (clusters, _) = answering_after(Duration::from_secs(3));
+    let error = clusters.connect(&cluster()).await.map(drop).unwrap_err();
+    assert!(error.to_string().ends_with("no response within 2 s"), "{error}");
+    sleep(Duration::from_secs(20)).await;
+    assert!(clusters.connect(&cluster()).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn drops_the_client_of_a_cluster_that_is_not_used() {
+    let (clusters, client) = answering_after(Duration::ZERO);
+    for _ in 0..6 {
+        assert!(clusters.connect(&cluster()).await.is_ok());
+        sleep(Duration::from_secs(10 * 60)).await;
+        assert!(client.upgrade().is_some());
+    }
+    sleep(Duration::from_secs(30 * 60)).await;
+    assert!(client.upgrade().is_none());
+}
+
+#[tokio::test]
+async fn reports_the_error_of_a_port_forward() {
+    const REFUSED: &str = "dial tcp4 127.0.0.1:2379: connect: connection refused";
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let clusters = clusters(&format!("http://{}", listener.local_addr().unwrap()), None);
+    let node = tokio::spawn(async move {
+        let (mut probe, _) = listener.accept().await.unwrap();
+        assert!(probe.read(&mut [0; 4096]).await.unwrap() > 0);
+        probe.write_all(b"HTTP/1.0 403 Forbidden\r\n\r\n").await.unwrap();
+        drop(probe);
+        #[allow(clippy::result_large_err, reason = "the type is that of the library")]
+        let accept = |_: &Request, mut response: Response| {
+            response.headers_mut().insert("sec-websocket-protocol", "v4.channel.k8s.io".parse().unwrap());
+            Ok(response)
+        };
+        let mut socket = tokio_tungstenite::accept_hdr_async(listener.accept().await.unwrap().0, accept).await.unwrap();
+        // Both channels begin with the port. The second one is for errors.
+        let port = 2379_u16.to_le_bytes();
+        for (channel, data) in [(0, &port[..]), (1, &port), (1, REFUSED.as_bytes())] {
+            socket.send([&[channel], data].concat().into()).await.unwrap();
+        }
+        socket
+    });
+    let client = clusters.connect(&cluster()).await.unwrap();
+    let mut forward = client.port_forward("kube-system", "etcd-a", 2379).await.unwrap();
+    let _socket = node.await.unwrap();
+    assert_eq!(forward.take_error().await.as_deref(), Some(REFUSED));
+}
