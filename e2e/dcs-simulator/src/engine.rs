@@ -185,7 +185,17 @@ impl Engine {
     fn apply(self: Arc<Self>, effect: &Effect) {
         match *effect {
             Effect::BlankDisk { volume, bytes } => report(set_size(&self.disk_path(volume), bytes, true), volume),
-            Effect::SizeDisk { volume, bytes } => report(set_size(&self.disk_path(volume), bytes, false), volume),
+            Effect::SizeDisk { volume, bytes, vm } => {
+                let path = self.disk_path(volume);
+                report(set_size(&path, bytes, false), volume);
+                tokio::spawn(async move {
+                    let Some(GuestSpec { id, disks, .. }) = vm.and_then(|vm| self.spec(vm)) else { return };
+                    let Some(disk) = disks.iter().find(|disk| disk.path == path) else { return };
+                    if let Err(error) = self.guests.resize_disk(&id, disk).await {
+                        tracing::warn!(vm = id, %error, "Cannot show a guest the size of a disk.");
+                    }
+                });
+            }
             Effect::RemoveDisk { volume } => report(remove(&self.disk_path(volume)), volume),
             Effect::RemoveFile { file } => report(remove(&self.file_path(file)), file),
             Effect::VerifyPackage { task, ref descriptor } => {

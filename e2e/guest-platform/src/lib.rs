@@ -185,6 +185,10 @@ pub trait GuestPlatform: Send + Sync {
     fn change_cdrom<'a>(&'a self, _id: &'a str, _medium: Option<PathBuf>) -> BoxFuture<'a, Result<(), GuestError>> {
         Box::pin(std::future::ready(Ok(())))
     }
+    /// Shows a running VM the new size of a disk. By default, guests read it at power-on only.
+    fn resize_disk<'a>(&'a self, _id: &'a str, _disk: &'a GuestDisk) -> BoxFuture<'a, Result<(), GuestError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     /// Powers a VM off and deletes the content of its system disk. Does nothing if the VM does not exist.
     fn destroy<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), GuestError>>;
     /// Destroys all VMs that are not in `known`. An earlier process may have left them, and their IDs are used again.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use futures::future::{BoxFuture, FutureExt, join};
-use guest_platform::{GuestError, GuestPlatform, GuestSpec, PowerOff};
+use guest_platform::{GuestDisk, GuestError, GuestPlatform, GuestSpec, PowerOff};
 
 use super::{qemu::QemuGuests, sandbox::SandboxGuests};
 
@@ -32,6 +32,10 @@ impl GuestPlatform for ByTemplate {
 
     fn change_cdrom<'a>(&'a self, id: &'a str, medium: Option<PathBuf>) -> BoxFuture<'a, Result<(), GuestError>> {
         self.of(id).change_cdrom(id, medium)
+    }
+
+    fn resize_disk<'a>(&'a self, id: &'a str, disk: &'a GuestDisk) -> BoxFuture<'a, Result<(), GuestError>> {
+        self.of(id).resize_disk(id, disk)
     }
 
     fn destroy<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), GuestError>> {

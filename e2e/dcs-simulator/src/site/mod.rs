@@ -95,7 +95,7 @@ pub(crate) struct Site {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// Changes the size of a volume's backing file.
-    SizeDisk { volume: u64, bytes: u64 },
+    SizeDisk { volume: u64, bytes: u64, vm: Option<u64> },
     /// Creates a volume's backing file, or erases its content.
     BlankDisk { volume: u64, bytes: u64 },
     /// Removes a volume's backing file.

@@ -267,7 +267,7 @@ impl Site {
                 Work::CreateVolume { .. } | Work::Detach { blank: true, .. } => {
                     Some(Effect::BlankDisk { volume: id, bytes })
                 }
-                Work::Expand { .. } => Some(Effect::SizeDisk { volume: id, bytes }),
+                Work::Expand { vm, .. } => Some(Effect::SizeDisk { volume: id, bytes, vm: *vm }),
                 _ => None,
             }
         });

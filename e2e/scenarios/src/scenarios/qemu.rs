@@ -56,7 +56,7 @@ const ANY_IMAGE: &[(&str, &str)] = &[
 /// Prints what each machine creates for itself.
 const IDENTITY: &str = "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub /etc/iscsi/initiatorname.iscsi";
 
-/// A worker boots the node image with UEFI and a config drive. It reboots, and is replaced.
+/// A worker boots the node image with UEFI and a config drive. Its disk grows, it reboots, and is replaced.
 pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     for shape in shapes {
         let template = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
@@ -73,6 +73,7 @@ pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progres
         run(environment, &format!("{file} echo kept > file && sync")).await?;
         let kept = [("the persistent disk has its data", &*format!("{file} grep kept file"))];
 
+        expand_disk(environment, shape, &worker, &mut objects, progress).await?;
         reboot(environment, shape, &worker, progress).await?;
         pod_network::check(environment, shape, [&control_plane, &worker], TIMEOUT, progress).await?;
         let once =
@@ -217,6 +218,29 @@ async fn check(environment: &Environment, shape: &Shape, node: &str, checks: &[(
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+/// Doubles the persistent disk of the worker, and waits until the running guest has grown its file system.
+async fn expand_disk(
+    environment: &mut Environment,
+    shape: &Shape,
+    node: &str,
+    objects: &mut [Value],
+    progress: &Progress,
+) -> Result<()> {
+    let stage = progress.stage(format!("expansion of the disk of {node}"));
+    let pool = of_workers(objects, tree::POOL.2)?;
+    pool["spec"]["pool"][0]["persistentDisk"][0]["quantityGB"] = json!(20);
+    steps::apply_as_user(environment, std::slice::from_ref(pool)).await?;
+    let command = format!("[ $(df --output=size -BG {DATA_PATH} | tr -dc 0-9) -ge 19 ]");
+    wait::until(Duration::from_secs(300), async || {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let grown = check(environment, shape, node, &[("the file system has grown", &command)]).await;
+        Ok(grown.map_err(|error| format!("{error:#}")))
+    })
+    .await?;
+    stage.done("");
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use futures::future::{BoxFuture, FutureExt, join_all};
-use guest_platform::{GuestError, GuestEvent, GuestPlatform, GuestSpec, PowerOff, StopReason};
+use guest_platform::{GuestDisk, GuestError, GuestEvent, GuestPlatform, GuestSpec, PowerOff, StopReason};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{
@@ -77,6 +77,16 @@ impl QemuGuests {
     /// Whether a VM has been started here.
     pub fn has(&self, id: &str) -> bool {
         check_id(id).is_ok() && directory(&self.data_dir, id).is_dir()
+    }
+
+    /// Sends a command to the monitor of a VM, if it runs.
+    async fn command(&self, id: &str, command: &str, arguments: serde_json::Value) -> Result<(), GuestError> {
+        if !self.running.lock().contains_key(id) {
+            return Ok(());
+        }
+        let mut monitor = Socket::connect(&directory(&self.data_dir, id).join("monitor")).await?;
+        monitor.call("qmp_capabilities", json!({})).await?;
+        Ok(monitor.call(command, arguments).await.map(drop)?)
     }
 
     async fn start(&self, spec: &GuestSpec) -> Result<Child> {
@@ -187,19 +197,18 @@ impl GuestPlatform for QemuGuests {
     }
 
     fn change_cdrom<'a>(&'a self, id: &'a str, medium: Option<PathBuf>) -> BoxFuture<'a, Result<(), GuestError>> {
-        async move {
-            if !self.running.lock().contains_key(id) {
-                return Ok(());
+        match medium {
+            Some(file) => {
+                self.command(id, "blockdev-change-medium", json!({"id": "cd", "filename": file, "format": "raw"}))
             }
-            let mut monitor = Socket::connect(&directory(&self.data_dir, id).join("monitor")).await?;
-            monitor.call("qmp_capabilities", json!({})).await?;
-            let (command, arguments) = match medium {
-                Some(file) => ("blockdev-change-medium", json!({"id": "cd", "filename": file, "format": "raw"})),
-                None => ("eject", json!({"id": "cd", "force": true})),
-            };
-            Ok(monitor.call(command, arguments).await.map(drop)?)
+            None => self.command(id, "eject", json!({"id": "cd", "force": true})),
         }
         .boxed()
+    }
+
+    fn resize_disk<'a>(&'a self, id: &'a str, disk: &'a GuestDisk) -> BoxFuture<'a, Result<(), GuestError>> {
+        let arguments = json!({"device": format!("disk{}", disk.sequence), "size": disk.size_bytes});
+        self.command(id, "block_resize", arguments).boxed()
     }
 
     fn destroy<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), GuestError>> {
