@@ -104,17 +104,17 @@ impl Writer {
     ///
     /// An apply removes only fields that no other field manager owns. Fields that another manager set by an update,
     /// such as a previously installed provider, are removed with a merge patch. Conditions of types that are not in
-    /// `status` belong to other controllers and are kept.
-    pub async fn apply_status<K>(&self, object: &K, status: &K::Status) -> Result<(), ReconcileError>
+    /// `status` are removed if they are `optional`. Others belong to other controllers and are kept.
+    pub async fn apply_status<K>(&self, object: &K, status: &K::Status, optional: &[&str]) -> Result<(), ReconcileError>
     where
         K: WritableResource + HasStatus<Status: Serialize>,
     {
         let status = serde_json::to_value(status)?;
-        if status::difference(&serde_json::to_value(object.status())?, &status).is_none() {
+        if status::difference(&serde_json::to_value(object.status())?, &status, optional).is_none() {
             return Ok(());
         }
         let Some(applied) = self.apply_to_status(object, &status).await? else { return Ok(()) };
-        match status::difference(&serde_json::to_value(applied.status())?, &status) {
+        match status::difference(&serde_json::to_value(applied.status())?, &status, optional) {
             Some(rest) => self.merge_status(&applied, json!({"status": rest})).await,
             None => Ok(()),
         }

@@ -14,7 +14,7 @@ const SOURCES: &[(&str, &[&str])] = &[
     ("common/cluster-api/src/paused.rs", &["*"]),
     ("controlplane-kubeadm/src/controlplane", &["KubeadmControlPlane", "Machine"]),
     ("controlplane-kubeadm/src/api/names.rs", &["KubeadmControlPlane", "Machine"]),
-    ("infra-dcs/controller/src/api/condition_types.rs", &["DCSMachine"]),
+    ("infra-dcs/controller/src/api/condition_types.rs", &["DCSCluster", "DCSMachine"]),
     ("infra-dcs/controller/src/controllers/cluster", &["DCSCluster"]),
     ("infra-dcs/controller/src/controllers/disks", &["DCSIpHostnamePool", "DCSMachine"]),
     ("infra-dcs/controller/src/controllers/machine", &["DCSMachine"]),

@@ -135,7 +135,7 @@ impl Actor {
             self.events.warning(facts.config.as_ref(), "GenerateBootData", reason, note).await;
         }
         let status = report.to_status(facts, complete, self.clock.now());
-        fault::around("write-status", self.writer.apply_status(facts.config.as_ref(), &status)).await
+        fault::around("write-status", self.writer.apply_status(facts.config.as_ref(), &status, &[])).await
     }
 
     /// Returns whether the Secret with the bootstrap data exists, and repairs its owner reference and its label. Only

@@ -4,15 +4,18 @@ use serde_json::{Map, Value, json};
 
 /// Returns a merge patch from the `found` to the `desired` status, or `None` if they are equal.
 ///
-/// Conditions of types that the desired status does not have belong to other controllers: they are kept, and so is the
+/// Conditions of types that are neither desired nor `optional` belong to other controllers: they are kept, and so is the
 /// order of the list.
-pub(super) fn difference(found: &Value, desired: &Value) -> Option<Value> {
+pub(super) fn difference(found: &Value, desired: &Value, optional: &[&str]) -> Option<Value> {
     let mut desired = desired.clone();
     if let Some(found) = found["conditions"].as_array() {
         let own = desired["conditions"].as_array().cloned().unwrap_or_default();
         let of_type =
             |list: &[Value], condition: &Value| list.iter().find(|other| other["type"] == condition["type"]).cloned();
-        let kept = found.iter().map(|condition| of_type(&own, condition).unwrap_or_else(|| condition.clone()));
+        let kept = found.iter().filter_map(|condition| {
+            let is_foreign = optional.iter().all(|type_| condition["type"] != *type_);
+            of_type(&own, condition).or_else(|| is_foreign.then(|| condition.clone()))
+        });
         let added = own.iter().filter(|condition| of_type(found, condition).is_none()).cloned();
         desired["conditions"] = kept.chain(added).collect();
     }
@@ -156,7 +159,7 @@ mod tests {
 
         /// Applies a status to the current object and returns the resulting status.
         async fn apply(&self, status: &FleetStatus) -> FleetStatus {
-            self.writer.apply_status(&self.fleet(), status).await.unwrap();
+            self.writer.apply_status(&self.fleet(), status, &["Stalled"]).await.unwrap();
             self.fleet().status.unwrap()
         }
     }
@@ -189,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn apply_status_keeps_conditions_of_other_controllers() {
+    async fn apply_status_removes_optional_conditions_and_keeps_those_of_other_controllers() {
         let condition = |type_: &str| -> Condition {
             let condition = json!({
                 "type": type_, "status": "True", "reason": "R", "message": "",
@@ -207,6 +210,9 @@ mod tests {
         let settled = world.server.version();
         assert_eq!(types(world.apply(&status).await), both);
         assert_eq!(world.server.version(), settled);
+        let stalled = FleetStatus { conditions: vec![condition("Available"), condition("Stalled")], ..status.clone() };
+        assert_eq!(world.apply(&stalled).await.conditions.len(), 3);
+        assert_eq!(types(world.apply(&status).await), both, "nothing else has changed");
     }
 
     #[test]
@@ -214,14 +220,14 @@ mod tests {
         let condition = |type_: &str| json!({"type": type_, "status": "True"});
         let found = json!({"conditions": [condition("B"), condition("A")], "version": "1"});
         let desired = json!({"conditions": [condition("A"), condition("B")], "version": "1"});
-        assert_eq!(difference(&found, &desired), None);
-        assert_eq!(difference(&Value::Null, &json!({})), None);
+        assert_eq!(difference(&found, &desired, &[]), None);
+        assert_eq!(difference(&Value::Null, &json!({}), &[]), None);
     }
 
     #[test]
     fn difference_contains_only_removed_and_changed_fields() {
         let found = json!({"a": {"b": 1, "c": 2}, "list": [1, 2], "same": true});
         let desired = json!({"a": {"b": 1}, "list": [2], "same": true, "new": 0});
-        assert_eq!(difference(&found, &desired), Some(json!({"a": {"c": null}, "list": [2], "new": 0})));
+        assert_eq!(difference(&found, &desired, &[]), Some(json!({"a": {"c": null}, "list": [2], "new": 0})));
     }
 }

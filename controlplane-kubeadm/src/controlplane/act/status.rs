@@ -19,7 +19,10 @@ use super::{
     Actor,
 };
 use crate::{
-    api::{names::machine, v1beta2::KubeadmControlPlane},
+    api::{
+        names::{condition::RECONCILING, machine},
+        v1beta2::KubeadmControlPlane,
+    },
     controlplane::status::{
         delay::{self, StatusDelay},
         events::WarningEvent,
@@ -57,7 +60,7 @@ impl ControlPlaneReconciler {
         let paused = update_conditions(before, updates.collect(), generation, self.clock.now());
         let paused = paused.into_iter().filter(|condition| condition.type_ == pause.type_);
         status.conditions = kept.chain(paused).collect();
-        fault::around("write-status", self.actor.writer.apply_status(control_plane, &status)).await
+        fault::around("write-status", self.actor.writer.apply_status(control_plane, &status, &[])).await
     }
 
     /// Writes the conditions of the Machines and the status of the control plane. Details may be delayed; the result is
@@ -101,7 +104,7 @@ impl ControlPlaneReconciler {
             *shown == status || delay.should_delay(delay::is_significant_status_change(shown, &status))
         });
         if !is_delayed {
-            let write = self.actor.writer.apply_status(&*observed.control_plane, &status);
+            let write = self.actor.writer.apply_status(&*observed.control_plane, &status, &[RECONCILING]);
             outcome = outcome.and(fault::around("write-status", write).await);
         }
         self.retained.lock().entry(key).or_default().delayed_since = delay.waiting_since();

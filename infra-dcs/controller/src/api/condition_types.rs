@@ -20,3 +20,13 @@ pub const NETWORK: &str = "NetworkUpToDate";
 pub const MEDIA_DELETED: &str = "BootMediumDeleted";
 /// The site accepts the credentials.
 pub const CREDENTIALS: &str = "CredentialsValid";
+/// The control plane VMs run on different hosts.
+pub const CONTROL_PLANE_HA: &str = "ControlPlaneHAReady";
+/// The selected workers run on different hosts.
+pub const ANTI_AFFINITY: &str = "WorkerAntiAffinityReady";
+/// The compute clusters that are selected as failure domains are usable.
+pub const FAILURE_DOMAINS: &str = "FailureDomainsReady";
+
+/// Conditions that are removed when they no longer apply.
+pub const OPTIONAL: &[&str] =
+    &[super::STALLED, NETWORK, STOP_PENDING, DISKS, CONTROL_PLANE_HA, ANTI_AFFINITY, FAILURE_DOMAINS];

@@ -199,7 +199,7 @@ impl RemediationReconciler {
         let before = remediation.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
         let conditions = settle_conditions(before, conditions, remediation.metadata.generation, self.clock.now());
         let status = DCSRemediationStatus { conditions, restarts: request.map(|request| request.number) };
-        fault::around("remediation-status", self.writer.apply_status(remediation, &status)).await
+        fault::around("remediation-status", self.writer.apply_status(remediation, &status, &[])).await
     }
 }
 

@@ -127,7 +127,7 @@ impl Reconciler for TemplateReconciler {
             (None, Some(infra)) => self.read_vm_template(spec, &infra).await?,
         };
         let status = status(spec, vm_template, template.metadata.generation);
-        fault::around("template-status", self.writer.apply_status(&*template, &status)).await?;
+        fault::around("template-status", self.writer.apply_status(&*template, &status, &[])).await?;
         Ok(requeue_after.map_or(Outcome::AwaitChange, Outcome::Requeue))
     }
 }

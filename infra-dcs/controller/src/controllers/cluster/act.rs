@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{ClusterContext, ClusterReconciler, SiteState, decide};
 use crate::{
-    api::{self, CLUSTER_FINALIZER, DCSCluster},
+    api::{self, CLUSTER_FINALIZER, DCSCluster, condition_types},
     records::rules::{Role, RuleKey, TAKEN_OVER, control_plane_rule, default_name},
     site::{Site, credentials::LoginBackoff},
 };
@@ -54,7 +54,8 @@ impl ClusterReconciler {
         site: SiteState,
     ) -> Result<(), ReconcileError> {
         let status = decide::status(context, conditions, site, self.clock.now());
-        fault::around("cluster-status", self.writer.apply_status(&*context.infra, &status)).await
+        fault::around("cluster-status", self.writer.apply_status(&*context.infra, &status, condition_types::OPTIONAL))
+            .await
     }
 
     /// Emits a warning Event for a problem that the user must solve.

@@ -9,10 +9,13 @@ use cluster_api::{
 use dcs_proto::{MachineError, v1};
 
 use super::{ClusterContext, ClusterReconciler, rule::RETRY_DELAY};
-use crate::{api::cluster::ComputeClusterReference, site::Site};
+use crate::{
+    api::{cluster::ComputeClusterReference, condition_types},
+    site::Site,
+};
 
 /// Type of the condition that reports whether the compute clusters are usable.
-pub(super) const CONDITION: &str = "FailureDomainsReady";
+pub(super) const CONDITION: &str = condition_types::FAILURE_DOMAINS;
 
 /// Result of reading the failure domains.
 #[derive(Default)]

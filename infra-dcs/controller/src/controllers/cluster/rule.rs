@@ -12,6 +12,7 @@ use crate::{
     api::{
         ANTI_AFFINITY, Condition, DCSCluster, DCSMachine,
         cluster::{ControlPlaneHAMember, ControlPlaneHAStatus},
+        condition_types,
     },
     records::{
         machine::MachineRecord,
@@ -33,8 +34,8 @@ impl Role {
     /// Type of the condition that reports the rules.
     pub(super) const fn condition(self) -> &'static str {
         match self {
-            Self::ControlPlane => "ControlPlaneHAReady",
-            Self::Workers => "WorkerAntiAffinityReady",
+            Self::ControlPlane => condition_types::CONTROL_PLANE_HA,
+            Self::Workers => condition_types::ANTI_AFFINITY,
         }
     }
 

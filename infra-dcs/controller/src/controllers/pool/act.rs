@@ -10,7 +10,10 @@ use serde_json::json;
 
 use super::{PoolReconciler, decide};
 use crate::{
-    api::{self, DCSIpHostnamePool, DCSIpHostnamePoolStatus, POOL_FINALIZER, pool::DiskPhase, settle_conditions},
+    api::{
+        self, DCSIpHostnamePool, DCSIpHostnamePoolStatus, POOL_FINALIZER, condition_types, pool::DiskPhase,
+        settle_conditions,
+    },
     controllers::disks::{PoolDisksStatus, PoolMachine},
     records::{
         ip_claims::{self, IpClaim, IpClaims},
@@ -131,6 +134,6 @@ impl PoolReconciler {
         pool: &DCSIpHostnamePool,
         status: &DCSIpHostnamePoolStatus,
     ) -> Result<(), ReconcileError> {
-        fault::around("pool-status", self.writer.apply_status(pool, status)).await
+        fault::around("pool-status", self.writer.apply_status(pool, status, condition_types::OPTIONAL)).await
     }
 }

@@ -263,7 +263,8 @@ impl MachineReconciler {
         context: &MachineContext,
         status: &DCSMachineStatus,
     ) -> Result<(), ReconcileError> {
-        fault::around("machine-status", self.writer.apply_status(&*context.machine, status)).await
+        fault::around("machine-status", self.writer.apply_status(&*context.machine, status, condition_types::OPTIONAL))
+            .await
     }
 
     async fn record(
