@@ -23,7 +23,7 @@ use tokio::{runtime::Handle, time::timeout};
 use crate::{
     api::{
         conversion, defaulting,
-        names::{NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
+        names::{NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
         v1beta2::{KubeadmControlPlane, KubeadmControlPlaneSpec, KubeadmControlPlaneTemplateSpec},
         validation::{self, FeatureGates},
     },
@@ -52,7 +52,7 @@ pub fn routes(
             replacement::keep(
                 object,
                 request,
-                Managed { records: &[NEXT_MACHINE, REMEDIATION_IN_PROGRESS], fields: &[] },
+                Managed { records: &[NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED], fields: &[] },
             );
             defaulting::default(object);
             Ok(())

@@ -21,6 +21,9 @@ pub const REMEDIATION_FOR: &str = "controlplane.cluster.x-k8s.io/remediation-for
 /// Annotation on a control plane: name of the Machine that is being created. It is written before any object of the
 /// Machine, so that after a crash the creation continues under the same name and leaves no orphaned objects.
 pub const NEXT_MACHINE: &str = "controlplane.cluster.x-k8s.io/next-machine";
+/// Annotation on a control plane: time at which one of its Machines was first seen as a Node. From then on the cluster
+/// may have data, so it is not initialized again. The status cannot record that, because a move drops it.
+pub const SERVED: &str = "controlplane.cluster.x-k8s.io/served";
 /// Annotation on a Machine: pre-terminate hook that keeps its infrastructure until its etcd member is removed.
 pub const CLEANUP_HOOK: &str = "pre-terminate.delete.hook.machine.cluster.x-k8s.io/kcp-cleanup";
 /// Annotation on a Cluster: version of the current step of an upgrade over several minor versions.

@@ -30,6 +30,8 @@ pub struct Facts {
     pub etcd_target: EtcdTarget,
     /// Whether the API server has answered at least once.
     pub initialized: bool,
+    /// Whether the annotation of the control plane or the Node of a worker shows that the cluster has served.
+    pub has_served: bool,
     /// Whether core Cluster API may still be connected to an API server of the cluster.
     pub is_core_connected: bool,
     /// Whether every certificate Secret exists.
@@ -206,6 +208,11 @@ impl Facts {
     /// Whether etcd runs on the control plane's Machines.
     pub fn managed_etcd(&self) -> bool {
         self.etcd.is_managed()
+    }
+
+    /// Whether a Machine shows that the cluster serves. One that became a Node only during its deletion does not.
+    pub fn has_serving_machine(&self) -> bool {
+        self.machines.iter().any(|machine| machine.has_served || machine.node.is_some() && machine.deleting.is_none())
     }
 
     /// Finds a Machine by name.

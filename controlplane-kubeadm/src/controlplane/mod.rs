@@ -173,7 +173,7 @@ impl ControlPlaneReconciler {
             _ => decide::next(&report.facts),
         };
         report.add_decision(&decision);
-        self.update_annotations(observed, &decision).await?;
+        self.update_annotations(observed, &report.facts, &decision).await?;
         // After a move to another management cluster, the record of a certificate is all that shows that a Machine may
         // hold the cluster's data. One Machine needs it at once, the others get it when the control plane is complete.
         let is_recorded = |machine: &MachineFact| machine.deleting.is_none() && machine.has_served;

@@ -31,7 +31,7 @@ use serde_json::{Map, Value, json};
 use super::{
     ControlPlaneReconciler,
     decide::{Decision, Step},
-    facts::RemediationData,
+    facts::{Facts, RemediationData},
     objects::{self, KubeadmCommand},
     observe::{ManagementState, WorkloadInspection},
     requeue::REQUEUE_AFTER_STEP,
@@ -39,7 +39,7 @@ use super::{
 };
 use crate::{
     api::{
-        names::{CLEANUP_HOOK, FINALIZER, NEXT_MACHINE, REMEDIATION_IN_PROGRESS},
+        names::{CLEANUP_HOOK, FINALIZER, NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
         v1beta2::KubeadmControlPlane,
     },
     external_objects::ExternalObjects,
@@ -276,13 +276,17 @@ impl ControlPlaneReconciler {
         Ok(Outcome::Requeue(REQUEUE_AFTER_STEP))
     }
 
-    /// Updates the annotations that record work in progress.
+    /// Updates the annotations that record work in progress, and that the cluster has served.
     pub(super) async fn update_annotations(
         &self,
         observed: &ManagementState,
+        facts: &Facts,
         decision: &Decision,
     ) -> Result<(), ReconcileError> {
         let mut annotations = Map::new();
+        if observed.annotation(SERVED).is_none() && facts.has_serving_machine() {
+            annotations.insert(SERVED.to_owned(), json!(facts.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()));
+        }
         if decision.is_remediation_over {
             annotations.insert(REMEDIATION_IN_PROGRESS.to_owned(), json!(null));
         }

@@ -170,7 +170,7 @@ impl Decision {
 
 /// Returns the next step while the workload cluster is unreachable. Without the etcd member list no change is safe,
 /// with two exceptions. The only Machine may be deleted, because no other Machine depends on its etcd member. A control
-/// plane without Machines has lost its cluster, and is initialized again.
+/// plane without Machines is initialized again if it has never served.
 pub fn next_while_unreachable(facts: &Facts, reason: &str) -> Decision {
     let next = match facts.machines.as_slice() {
         [] if facts.replicas > 0 => initialize(facts),
@@ -225,6 +225,10 @@ fn decide(facts: &Facts, decision: &mut Decision) -> Result<Step, Wait> {
 }
 
 fn initialize(facts: &Facts) -> Result<Step, Wait> {
+    // Kubelets would accept an empty cluster with the same authority, and stop all their pods.
+    if facts.has_served {
+        return Err(Wait::Preflight(PreflightCheckResults { data_lost: true, ..PreflightCheckResults::default() }));
+    }
     // Certificates that can be generated exist by now. A missing one was lost, or the user has yet to provide it.
     if !facts.certificates_available {
         return Err(Wait::Preflight(PreflightCheckResults {

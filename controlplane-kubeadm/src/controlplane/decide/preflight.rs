@@ -6,7 +6,7 @@ use super::{
     members,
     projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
 };
-use crate::api::names::machine;
+use crate::api::names::{SERVED, machine};
 
 /// Failed preflight checks of a scale operation or a rollout. The conditions `ScalingUp`, `ScalingDown` and
 /// `RollingOut` show them to users.
@@ -16,6 +16,8 @@ pub struct PreflightCheckResults {
     pub pending_version: Option<String>,
     /// A certificate Secret is missing or could not be read.
     pub certificates_missing: bool,
+    /// The cluster has served, and no Machine has its data any more.
+    pub data_lost: bool,
     /// Core Cluster API is still connected to the API server of a deleted Machine.
     pub earlier_connection: bool,
     /// A Machine is being deleted.
@@ -46,6 +48,13 @@ impl PreflightCheckResults {
         let mut lines = Vec::new();
         if let Some(version) = &self.pending_version {
             lines.push(format!("* waiting for a version upgrade to {version} to be propagated"));
+        }
+        if self.data_lost {
+            lines.push(format!(
+                "* the cluster has served, so a new Machine would replace its data with an empty etcd; if Machines are \
+                 being restored, wait for them; to start empty, delete the Machines of the workers and remove the \
+                 annotation {SERVED}"
+            ));
         }
         let causes = [
             (self.machine_deleting, "* waiting for a control plane Machine to complete deletion"),

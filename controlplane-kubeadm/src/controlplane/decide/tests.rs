@@ -72,6 +72,7 @@ pub(in crate::controlplane) fn settled(count: usize) -> Facts {
         local_kubelet_mode: true,
         etcd_target: super::super::facts::EtcdTarget::default(),
         initialized: true,
+        has_served: count > 0,
         is_core_connected: false,
         certificates_available: true,
         pending_version: None,
@@ -338,7 +339,28 @@ fn deletes_only_the_last_machine_of_an_unreachable_cluster() {
 
 /// For example, the user deletes the only Machine after its host was lost.
 #[test]
-fn reinitializes_an_unreachable_cluster_without_machines() {
+fn never_initializes_a_cluster_that_has_served() {
+    // A move drops the status, which shows that the cluster is initialized.
+    for initialized in [true, false] {
+        let facts = Facts { replicas: 3, has_served: true, initialized, ..settled(0) };
+        assert!(next(&facts).blocked().data_lost);
+        assert!(next_while_unreachable(&facts, "timeout").blocked().data_lost);
+    }
+}
+
+#[test]
+fn does_not_count_a_machine_that_became_a_node_during_its_deletion() {
+    let mut facts = settled(1);
+    facts.machines[0].has_served = false;
+    assert!(facts.has_serving_machine());
+    deleting(&mut facts, 0);
+    assert!(!facts.has_serving_machine());
+    facts.machines[0].has_served = true;
+    assert!(facts.has_serving_machine());
+}
+
+#[test]
+fn initializes_again_if_the_first_machine_never_became_a_node() {
     let facts = Facts { replicas: 1, ..settled(0) };
     assert!(matches!(next_while_unreachable(&facts, "timeout").next, Ok(Step::Create { init: true, .. })));
 }

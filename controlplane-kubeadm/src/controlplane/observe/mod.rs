@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     api::{
-        names::{REMEDIATION_IN_PROGRESS, UPGRADE_STEP},
+        names::{REMEDIATION_IN_PROGRESS, SERVED, UPGRADE_STEP},
         v1beta2::KubeadmControlPlane,
     },
     external_objects::ExternalObjects,
@@ -68,6 +68,8 @@ pub struct ManagementState {
     pub orphans: Vec<Arc<Machine>>,
     /// Names of all other Machines of the cluster.
     pub other_machines: Vec<String>,
+    /// Whether a worker has joined the cluster.
+    has_worker_node: bool,
     /// Whether Machines may exist that trust the cluster's certificate authorities.
     pub certificates_in_use: bool,
     /// Set if another controller manages control plane Machines of the cluster. The control plane then changes nothing.
@@ -95,6 +97,7 @@ impl ManagementState {
         let key = ObjectKey::of(&*cluster);
         let all = caches.machines.by_index(BY_CLUSTER, &key.to_string());
         let certificates_in_use = control_plane.is_initialized()
+            || control_plane.annotations().contains_key(SERVED)
             || cluster.is_control_plane_initialized()
             || all.iter().any(|machine| machine.is_control_plane())
             // A restore from a backup may create Machines last, and does not restore status.
@@ -106,6 +109,7 @@ impl ManagementState {
             machines: Vec::new(),
             orphans: Vec::new(),
             other_machines: Vec::new(),
+            has_worker_node: all.iter().any(|machine| !machine.is_control_plane() && machine.node_name().is_some()),
             certificates_in_use,
             conflict: None,
             configs: BTreeMap::new(),
@@ -288,6 +292,7 @@ impl ManagementState {
             local_kubelet_mode: self.desired.parsed_version().is_none_or(|version| version.is_at_least(1, 31)),
             etcd_target: etcd_target(&self.desired),
             initialized: state.initialized,
+            has_served: self.annotation(SERVED).is_some() || self.has_worker_node,
             is_core_connected: self.is_core_connected(),
             certificates_available: state.certificates_available,
             pending_version: self.pending_version(),

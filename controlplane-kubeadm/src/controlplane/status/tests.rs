@@ -52,6 +52,7 @@ fn facts(healthy: &[bool]) -> Facts {
         local_kubelet_mode: true,
         etcd_target: crate::controlplane::facts::EtcdTarget::default(),
         initialized: true,
+        has_served: true,
         is_core_connected: false,
         certificates_available: true,
         pending_version: None,

@@ -63,7 +63,7 @@ async fn run(world: World) -> Result<(), Violation> {
     start(&world, &configuration);
     create_cluster(&world.user, &configuration, random.one_in(2));
     if random.one_in(6) {
-        delete_first_machine(&world, &random).await;
+        delete_first_machine(&world, &random).await?;
     }
     for _ in 0..=random.below(2) {
         wait_until_updated(&world, configuration.replicas).await?;
@@ -147,12 +147,21 @@ fn create_cluster(user: &Store, configuration: &Configuration, with_labels: bool
 }
 
 /// A user deletes the first Machine while it creates the cluster.
-async fn delete_first_machine(world: &World, random: &SeededRandom) {
+async fn delete_first_machine(world: &World, random: &SeededRandom) -> Result<(), Violation> {
     sleep(random.between(Duration::from_secs(1), Duration::from_secs(40))).await;
-    if let Some(first) = world.user.list(MACHINE).first().filter(|_| !is_initialized(&world.user)) {
-        world.workload.set_expendable(text(first, "/metadata/name"));
-        world.user.delete(MACHINE, text(first, "/metadata/name"));
+    let machines = world.user.list(MACHINE);
+    let Some(first) = machines.first().filter(|_| !is_initialized(&world.user)) else { return Ok(()) };
+    let name = text(first, "/metadata/name");
+    world.workload.set_expendable(name);
+    world.user.delete(MACHINE, name);
+    let has_successor = || world.user.list(MACHINE).iter().any(|machine| text(machine, "/metadata/name") != name);
+    let is_decided = || has_successor() || mistakes::refuses_empty_cluster(&world.user);
+    world.wait_until("converges", TIMEOUT, || is_decided().then_some(()).ok_or("no Machine follows".into())).await?;
+    // The provider may have seen a Node before it saw the deletion.
+    if !has_successor() {
+        mistakes::start_empty(&world.user);
     }
+    Ok(())
 }
 
 /// Changes the control plane, or lets a machine fail.

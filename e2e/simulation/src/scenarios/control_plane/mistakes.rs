@@ -1,6 +1,7 @@
 //! What people and tools do to a control plane. None of it may cost a Machine or a certificate authority that was not
 //! deleted on purpose.
 
+use controlplane_kubeadm::api::names::SERVED;
 use futures::FutureExt;
 use kube_model::Propagation;
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use crate::{
     journal::Violation,
     kinds::{KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, SECRET, SIM_MACHINE, SIM_TEMPLATE},
     scenarios::user::{Mistake, User},
-    store::{is_deleting, items, text},
+    store::{Store, is_deleting, items, text},
 };
 
 type Done = Result<(), Violation>;
@@ -24,6 +25,7 @@ pub(super) const ALL: &[Mistake<u64>] = &[
     ("deletes the kubeconfig", |user, replicas| keeping_machines(user, *replicas, delete_kubeconfig(user)).boxed()),
     ("restores a backup", |user, replicas| keeping_machines(user, *replicas, restore(user)).boxed()),
     ("replaces the control plane with its manifest", |user, replicas| replace(user, *replicas).boxed()),
+    ("deletes the only Machine", |user, replicas| delete_only_machine(user, *replicas).boxed()),
 ];
 
 /// Makes a mistake on a control plane in its desired state, which must return to it with the same Machines and CA.
@@ -113,4 +115,34 @@ async fn replace(user: &User<'_>, replicas: u64) -> Done {
         tokio::time::sleep(user.random.between(std::time::Duration::ZERO, std::time::Duration::from_secs(10))).await;
     }
     Ok(())
+}
+
+/// The cluster is lost, and its status too. No empty one may replace it before the user asks for that.
+async fn delete_only_machine(user: &User<'_>, replicas: u64) -> Done {
+    let store = &user.world.user;
+    wait_until_updated(user.world, replicas).await?;
+    let machines = store.list(MACHINE);
+    let [only] = machines.as_slice() else { return Ok(()) };
+    user.world.workload.set_expendable(text(only, "/metadata/name"));
+    user.delete(MACHINE, text(only, "/metadata/name"), Propagation::Background);
+    let is_refused = || refuses_empty_cluster(store).then_some(()).ok_or("the loss is not reported".to_owned());
+    user.world.wait_until("empty cluster", TIMEOUT, is_refused).await?;
+    user.replace(KUBEADM_CONTROL_PLANE, "cp")?;
+    store.merge_status(KUBEADM_CONTROL_PLANE, "cp", Value::Null);
+    user.look_away().await;
+    user.world.wait_until("empty cluster", TIMEOUT, is_refused).await?;
+    if !store.list(MACHINE).is_empty() {
+        return Err(Violation::new("empty cluster", "a Machine was created without the data of the cluster"));
+    }
+    start_empty(store);
+    Ok(())
+}
+
+pub(super) fn refuses_empty_cluster(store: &Store) -> bool {
+    let control_plane = store.get(KUBEADM_CONTROL_PLANE, "cp").unwrap_or_default();
+    items(&control_plane, "/status/conditions").any(|condition| text(condition, "/message").contains(SERVED))
+}
+
+pub(super) fn start_empty(store: &Store) {
+    store.merge(KUBEADM_CONTROL_PLANE, "cp", json!({"metadata": {"annotations": {SERVED: null}}}));
 }
