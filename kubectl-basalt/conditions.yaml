@@ -64,6 +64,10 @@
           waits: user
           cause: A control plane Machine did not become a Node.
           cure: Correct the spec, or delete the Machine to recreate it.
+        has served:
+          waits: user
+          cause: All control plane Machines are deleted, and the data of etcd with them.
+          cure: If you restore the management cluster, wait for its Machines. Otherwise start empty, as the message describes.
         version skew policy:
           waits: user
           cause: The versions of the workers and of the control plane are too far apart.
@@ -854,6 +858,10 @@ Cluster:
       cause: Core Cluster API cannot reach the API server of the workload cluster.
       cure: Check the control plane VMs, the load balancer, and the route to the endpoint.
       messages:
+        members are lost:
+          waits: user
+          cause: etcd has lost its quorum, because too few control plane VMs run.
+          cure: Start the VMs in DCS. If they are deleted, follow the runbook "Lost etcd quorum". Do not delete Machines.
         not established yet: {waits: time, cause: Core Cluster API is connecting to the new workload cluster.}
   WorkersAvailable:
     Available: The workers can be used.

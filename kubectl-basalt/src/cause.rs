@@ -220,6 +220,10 @@ impl Explainer<'_> {
                 errors.into_iter().filter(is_cause).map(|error| Finding { machines: waiting.clone(), ..error }),
             );
         }
+        if let Some(lost) = self.lost_quorum(view).filter(|_| !is_deleting) {
+            explained.extend(lost.machines.clone());
+            found.push(lost);
+        }
         for group in &view.groups {
             let mut of_group: Vec<Finding> = Vec::new();
             let mut is_explained = false;
@@ -256,6 +260,34 @@ impl Explainer<'_> {
             found.extend(remaining.map(|(object, condition)| self.finding(object, &condition, last_change(object))));
         }
         found
+    }
+
+    /// Reports a cluster that does not answer because half of its etcd members or more have no running VM. The cure for
+    /// a single such machine, its deletion, would wait for the quorum.
+    fn lost_quorum(&self, view: &ClusterView<'_>) -> Option<Finding> {
+        let probe = condition(view.object, "RemoteConnectionProbe").filter(|probe| probe.status == "False")?;
+        let group = view.groups.iter().find(|group| group.is_control_plane)?;
+        if group.owner?.data.pointer("/spec/kubeadmConfigSpec/clusterConfiguration/etcd/external").is_some() {
+            return None;
+        }
+        let has_node = |machine: &&MachineView<'_>| machine.object.data.pointer("/status/nodeRef").is_some();
+        let members: Vec<_> = group.machines.iter().filter(has_node).collect();
+        let loss = |machine: &&MachineView<'_>| {
+            let state = match condition(machine.infrastructure?, "VMProvisioned")?.reason {
+                "VMNotFound" => "is deleted",
+                "VMNotRunning" => "does not run",
+                _ => return None,
+            };
+            Some((machine.object.name_any(), state))
+        };
+        let lost: Vec<_> = members.iter().filter_map(loss).collect();
+        if lost.is_empty() || lost.len() * 2 < members.len() {
+            return None;
+        }
+        let states: Vec<_> = lost.iter().map(|(name, state)| format!("the VM of Machine {name} {state}")).collect();
+        let message = format!("{} of {} members are lost: {}", lost.len(), members.len(), states.join(", "));
+        let finding = self.finding(view.object, &Condition { message: &message, ..probe }, None);
+        Some(Finding { machines: lost.into_iter().map(|(name, _)| name).collect(), ..finding })
     }
 
     /// Reports an object that was deleted although its Cluster was not.
@@ -311,7 +343,8 @@ impl Explainer<'_> {
     /// Returns the errors of a pool's persistent disks. The first word of an error is its reason.
     fn disk_errors(&self, pool: &DynamicObject) -> Vec<Finding> {
         let disks = pool.data.pointer("/status/persistentDiskStatus").and_then(serde_json::Value::as_array);
-        let mut found = Vec::new();
+        let unreadable = condition(pool, "PersistentDisksReady").filter(|ready| ready.reason == "RecordUnreadable");
+        let mut found: Vec<_> = unreadable.iter().map(|it| self.finding(pool, it, last_change(pool))).collect();
         for disk in disks.into_iter().flatten().filter(|disk| disk["phase"] == "Error") {
             let error = disk["lastError"].as_str().unwrap_or_default();
             let (reason, _) = error.split_once(": ").unwrap_or(("DiskErrors", error));

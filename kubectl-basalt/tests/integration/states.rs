@@ -246,3 +246,25 @@ fn reports_deleted_objects_that_a_cluster_needs() {
         assert_eq!(found, [(name.clone(), Actor::User)]);
     }
 }
+
+#[test]
+fn names_a_lost_quorum_and_its_vms() {
+    let condition = |type_: &str, reason: &str| json!({"type": type_, "status": "False", "reason": reason});
+    let mut state =
+        changed("done", "Cluster/demo", |it| set_condition(it, condition("RemoteConnectionProbe", "ProbeFailed")));
+    for (_, machine) in state.objects.iter_mut().filter(|(name, _)| name.starts_with("Machine/")) {
+        machine["status"]["nodeRef"] = json!({"name": "node"});
+    }
+    let mut lose = |machine: &str, reason: &str| {
+        set_condition(
+            state.objects.get_mut(&format!("DCSMachine/{machine}")).unwrap(),
+            condition("VMProvisioned", reason),
+        );
+        text::why(&state.explain(None).unwrap(), state.now).unwrap()
+    };
+    assert!(!lose("demo-kcp-84l6s", "VMNotFound").contains("quorum"));
+    let text = lose("demo-kcp-fp5rf", "VMNotRunning");
+    assert!(text.lines().next().unwrap().contains("etcd has lost its quorum"), "{text}");
+    assert!(text.contains("2 of 3 members are lost: the VM of Machine demo-kcp-84l6s is deleted"), "{text}");
+    assert!(!text.contains("Delete the Machine"), "{text}");
+}

@@ -123,11 +123,22 @@ fn map_remediation(caches: &Caches, old: Option<&DCSRemediation>, new: Option<&D
     owner.map(|owner| map_owner(None, Some(&*owner))).unwrap_or_default()
 }
 
-/// Maps a Cluster to its machines when it was paused, resumed or removed, or when its infrastructure became ready.
+/// Maps a Cluster to its machines when it was paused, resumed or removed, or when its infrastructure became ready. When
+/// its API server stops answering or returns, the VMs of its control plane are read, which may be the cause.
 fn map_cluster(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
+    let Some(cluster) = new.or(old) else { return Vec::new() };
     let facts = |cluster: &Cluster| (cluster.spec.paused, cluster.is_infrastructure_provisioned());
-    let (Some(cluster), true) = (new.or(old), old.map(facts) != new.map(facts)) else { return Vec::new() };
-    keys(&caches.machines_of_cluster(&ObjectKey::of(cluster)))
+    let machines = || caches.machines_of_cluster(&ObjectKey::of(cluster));
+    if old.map(facts) != new.map(facts) {
+        return keys(&machines());
+    }
+    let answers = |cluster: &Cluster| conditions::is_true(cluster.conditions(), "RemoteConnectionProbe");
+    if old.map(answers) == new.map(answers) {
+        return Vec::new();
+    }
+    let mut machines = machines();
+    machines.retain(|machine| machine.labels().contains_key(labels::CONTROL_PLANE));
+    keys(&machines)
 }
 
 fn keys(machines: &[Arc<DCSMachine>]) -> Vec<ObjectKey> {
