@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
-use cluster_api::v1beta2::{Cluster, Machine, MachinePool};
+use cluster_api::{
+    ipam,
+    v1beta2::{Cluster, Machine, MachinePool},
+};
 use kube::CustomResourceExt;
 use kube_model::{NumberedSources, Options, Registry, Server};
 use serde_json::{Value, json};
@@ -35,6 +38,11 @@ pub const KUBEADM_CONTROL_PLANE: Kind = kind(CONTROL_PLANE, "v1beta2", "KubeadmC
 pub const DCS_CLUSTER: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSCluster", "dcsclusters");
 pub const DCS_MACHINE: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSMachine", "dcsmachines");
 pub const DCS_POOL: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSIpHostnamePool", "dcsiphostnamepools");
+pub const DCS_REMEDIATION: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSRemediation", "dcsremediations");
+
+/// Kinds of IPAM providers. A management cluster has them only if its scenario installs them.
+pub const ADDRESS_CLAIM: Kind = kind(ipam::GROUP, "v1beta2", "IPAddressClaim", "ipaddressclaims");
+pub const ADDRESS: Kind = kind(ipam::GROUP, "v1beta2", "IPAddress", "ipaddresses");
 
 /// Kinds of the model infrastructure provider.
 pub const SIM_CLUSTER: Kind = kind(INFRASTRUCTURE, "v1beta1", "SimCluster", "simclusters");

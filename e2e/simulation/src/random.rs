@@ -22,6 +22,10 @@ impl SeededRandom {
         Self { seed, state: AtomicU64::new(mix(seed)) }
     }
 
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
     /// Returns another stream of the same seed, which does not depend on how many numbers this one has returned. A
     /// stream with another name has other numbers, so renaming a stream changes the worlds of all seeds.
     pub fn stream(&self, name: &str) -> Self {

@@ -10,7 +10,7 @@ use dcs_controller::{
 use futures::FutureExt;
 use kubeadm::{api::spec::EncryptionAlgorithm, pki::Purpose};
 use manager::clock::Clock;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     faults::RunSize,
     journal::Violation,
-    kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE, SECRET},
+    kinds::{ADDRESS, CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE, SECRET},
     models::{
         bootstrap,
         site::{self, Site},
@@ -48,7 +48,7 @@ async fn run(mut world: World) -> Result<(), Violation> {
     let random = world.random.stream("story");
     let site = start(&mut world);
     checks::add_object_checks(&world, &[DCS_CLUSTER, DCS_MACHINE, DCS_POOL]);
-    let machines = create_cluster(&world, &random)?;
+    let machines = create_cluster(&world, &random, None)?;
     let addresses: Vec<_> = (0..=machines.len()).map(address).collect();
     let checked = Arc::clone(&site);
     world.journal.add_check(move || checked.check(&addresses));
@@ -98,14 +98,18 @@ fn address(number: usize) -> String {
     format!("10.0.0.{}", 10 + number)
 }
 
-/// Creates the objects of a cluster. Returns the names of its machines.
-pub(super) fn create_cluster(world: &World, random: &SeededRandom) -> Result<Vec<String>, Violation> {
+/// Creates the objects of a cluster. Returns the names of its machines. Without `has_disks`, the seed decides that.
+pub(super) fn create_cluster(
+    world: &World,
+    random: &SeededRandom,
+    has_disks: Option<bool>,
+) -> Result<Vec<String>, Violation> {
     let user = &world.user;
     let login = json!({"authUser": "u", "authKey": PASSWORD, "endpoint": "https://10.0.0.1:7443"});
     user.create(SECRET, json!({"metadata": {"name": "login"}, "stringData": login}));
     bootstrap::create_token(world.workload.store());
     let count = 1 + usize::try_from(random.below(3)).unwrap_or_default();
-    let disks = if random.one_in(2) {
+    let disks = if has_disks.unwrap_or_else(|| random.one_in(2)) {
         json!([{"slot": 0, "quantityGB": 40, "datastoreName": "ds", "path": "/data"}])
     } else {
         json!([])
@@ -220,19 +224,25 @@ pub(super) fn check_machines(store: &Store) -> Result<(), String> {
             return Err(format!("Machine {name} has no node: {}", conditions.unwrap_or_default()));
         }
         let infrastructure = store.get(DCS_MACHINE, name).ok_or_else(|| format!("DCSMachine {name} does not exist"))?;
-        let pool =
-            store.get(DCS_POOL, text(&infrastructure, "/spec/ipHostPoolRef/name")).ok_or("the pool does not exist")?;
-        let claims = pool["metadata"]["annotations"][ip_claims::ANNOTATION].as_str().unwrap_or("{}");
-        let claims: IpClaims = serde_json::from_str(claims).map_err(|error| error.to_string())?;
-        let address = text(&infrastructure, "/status/networkConfig/ip");
-        if claims.get(address).is_none_or(|claim| claim.machine != name) {
-            return Err(format!("DCSMachine {name} has not claimed its address {address:?}"));
+        if text(&infrastructure, "/spec/ipHostPoolRef/apiGroup") != ADDRESS.group {
+            check_claim(store, &infrastructure)?;
         }
         for condition in ["Ready", "CDROMDetached"] {
             if !is_true(&infrastructure, condition) {
                 return Err(format!("DCSMachine {name} is not {condition}"));
             }
         }
+    }
+    Ok(())
+}
+
+fn check_claim(store: &Store, machine: &Value) -> Result<(), String> {
+    let (name, address) = (text(machine, "/metadata/name"), text(machine, "/status/networkConfig/ip"));
+    let pool = store.get(DCS_POOL, text(machine, "/spec/ipHostPoolRef/name")).ok_or("the pool does not exist")?;
+    let claims = pool["metadata"]["annotations"][ip_claims::ANNOTATION].as_str().unwrap_or("{}");
+    let claims: IpClaims = serde_json::from_str(claims).map_err(|error| error.to_string())?;
+    if claims.get(address).is_none_or(|claim| claim.machine != name) {
+        return Err(format!("DCSMachine {name} has not claimed its address {address:?}"));
     }
     Ok(())
 }

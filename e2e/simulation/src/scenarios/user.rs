@@ -89,9 +89,14 @@ impl User<'_> {
 
     /// Changes the spec of an object. The webhook must accept it.
     pub(super) fn edit(&self, kind: Kind, name: &str, change: impl FnOnce(&mut Value)) -> Result<(), Violation> {
+        self.edit_object(kind, name, |object| change(&mut object["spec"]))
+    }
+
+    /// Changes an object. The webhook must accept it.
+    pub(super) fn edit_object(&self, kind: Kind, name: &str, change: impl FnOnce(&mut Value)) -> Result<(), Violation> {
         let Some(old) = self.world.user.get(kind, name) else { return Ok(()) };
         let mut object = (*old).clone();
-        change(&mut object["spec"]);
+        change(&mut object);
         self.update(kind, &old, object)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! The adapter with the site of `dcs-simulator` is not used, because they communicate over TLS sockets in real time.
 
+mod defects;
 mod people;
 mod service;
 mod transport;
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
 
+pub use defects::Defect;
 pub use transport::transport;
 
 use super::{Model, workload::WorkloadCluster};
@@ -36,6 +38,9 @@ mod tests;
 /// Minimum and maximum duration of a task.
 const TASK: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(9));
 const FOLDER: &str = "urn:folders:1";
+/// Name of the only compute cluster.
+pub const COMPUTE_CLUSTER: &str = "zone-a";
+const PORT_GROUP_URN: &str = "urn:portgroups:1";
 /// Type of port groups in responses.
 pub const PORT_GROUP: &str = "port group";
 
@@ -134,8 +139,7 @@ pub struct Site {
     stopped_until: Mutex<Instant>,
     /// Errors with which all calls of a method are refused.
     refusals: Mutex<BTreeMap<&'static str, MachineError>>,
-    /// Type of the objects that the site cannot find by name.
-    missing: Mutex<Option<&'static str>>,
+    defects: Mutex<Vec<Defect>>,
 }
 
 type Answer<T> = Result<T, MachineError>;
@@ -145,8 +149,8 @@ impl Site {
     pub fn new(store: Store, workload: Arc<WorkloadCluster>, random: SeededRandom) -> Arc<Self> {
         let journal = Arc::clone(store.journal());
         let stopped_until = Mutex::new(Instant::now());
-        let (state, refusals, missing) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(Self { journal, store, workload, random, state, stopped_until, refusals, missing })
+        let (state, refusals, defects) = (Mutex::default(), Mutex::default(), Mutex::default());
+        Arc::new(Self { journal, store, workload, random, state, stopped_until, refusals, defects })
     }
 
     fn is_responding(&self) -> bool {
@@ -227,6 +231,13 @@ impl Site {
             name: request.name,
             ..v1::Machine::default()
         };
+        if self.has(Defect::ClonesTwice) {
+            for urn in [format!("{urn}-copy"), urn] {
+                state.vms.insert(urn.clone(), v1::Machine { urn: urn.clone(), ..vm.clone() });
+                state.set_state(&urn, PowerState::Running);
+            }
+            return Err(MachineError::new(Reason::OutcomeUnknown, "the call timed out"));
+        }
         state.vms.insert(urn.clone(), vm);
         state.set_state(&urn, PowerState::Creating);
         Ok(self.start_task(state, &urn.clone(), Operation::Create(urn), fails))
@@ -304,7 +315,7 @@ impl Site {
                     vm.disks.clear();
                 }
             }
-            Operation::Start(urn) if succeeds => {
+            Operation::Start(urn) if succeeds && !self.has(Defect::GuestsPowerOff) => {
                 state.set_state(urn, PowerState::Running);
                 self.boot(state, urn);
             }
@@ -324,7 +335,7 @@ impl Site {
             Operation::DetachMedia(vm) if succeeds => {
                 state.vms.entry(vm.clone()).and_modify(|vm| vm.boot_media.clear());
             }
-            Operation::GrowDisk { vm, volume, gib } if succeeds => {
+            Operation::GrowDisk { vm, volume, gib } if succeeds && !self.has(Defect::DisksDoNotGrow) => {
                 let disks = state.vms.get_mut(vm).into_iter().flat_map(|vm| &mut vm.disks);
                 disks.filter(|disk| disk.volume_urn == *volume).for_each(|disk| disk.size_gib = *gib);
                 state.volumes.entry(volume.clone()).and_modify(|volume| volume.size_gib = *gib);
@@ -383,23 +394,6 @@ impl Site {
         running.find(|vm| vm.folder_urn.as_deref() != Some(FOLDER)).map(|vm| vm.name.clone())
     }
 
-    /// Refuses all later calls of a method.
-    pub fn refuse(&self, method: &'static str, error: MachineError) {
-        self.refusals.lock().insert(method, error);
-    }
-
-    /// Finds no object of a type, such as "VM template", by name.
-    pub fn hide(&self, kind: &'static str) {
-        *self.missing.lock() = Some(kind);
-    }
-
-    /// Ends all refusals, missing objects and outages, as an administrator does.
-    pub fn repair(&self) {
-        self.refusals.lock().clear();
-        *self.missing.lock() = None;
-        self.stop_responding(Duration::ZERO);
-    }
-
     /// Returns descriptions of everything that the provider has created at the site.
     pub fn inventory(&self) -> Vec<String> {
         let state = self.state.lock();
@@ -433,11 +427,13 @@ impl Model for Arc<Site> {
     fn step(&mut self) -> Option<Duration> {
         let now = Instant::now();
         let state = &mut *self.state.lock();
-        let due = state.tasks.values().filter(|task| task.is_running() && task.end <= now);
+        let hangs = |task: &Task| matches!(task.operation, Operation::Create(_)) && self.has(Defect::ClonesHang);
+        let progresses = |task: &&Task| task.is_running() && !hangs(task);
+        let due = state.tasks.values().filter(progresses).filter(|task| task.end <= now);
         for id in due.map(|task| task.view.id.clone()).collect::<Vec<_>>() {
             self.end_task(state, &id);
         }
-        state.tasks.values().filter(|task| task.is_running()).map(|task| task.end - now).min()
+        state.tasks.values().filter(progresses).map(|task| task.end - now).min()
     }
 }
 

@@ -1,9 +1,11 @@
 //! What administrators do at the site, and the invariants that protect their data.
 
+use std::collections::BTreeMap;
+
 use cluster_api::labels::PRE_TERMINATE_HOOK;
 use dcs_proto::v1::{self, PowerState};
 
-use super::{Site, State};
+use super::{PORT_GROUP_URN, Site, State};
 use crate::{
     kinds::{CLUSTER, MACHINE},
     store::{at, is_deleting},
@@ -74,6 +76,59 @@ impl Site {
             ..v1::Volume::default()
         };
         state.volumes.insert(urn, volume);
+    }
+
+    /// Adds a running VM without a mark, whose guest reports these addresses. Returns its URN.
+    pub fn add_foreign_vm(&self, name: &str, addresses: Vec<String>) -> String {
+        let (urn, state) = (format!("urn:vms:{name}"), &mut *self.state.lock());
+        let nics = vec![v1::Nic { port_group_urn: PORT_GROUP_URN.to_owned(), addresses, ..v1::Nic::default() }];
+        state
+            .vms
+            .insert(urn.clone(), v1::Machine { urn: urn.clone(), name: name.to_owned(), nics, ..Default::default() });
+        state.set_state(&urn, PowerState::Running);
+        urn
+    }
+
+    /// Changes a VM. Returns whether it exists.
+    pub fn change_vm(&self, name: &str, change: impl FnOnce(&mut v1::Machine)) -> bool {
+        self.state.lock().vms.values_mut().find(|vm| vm.name == name).map(change).is_some()
+    }
+
+    /// Changes the volumes, which are given by their URNs.
+    pub fn change_volumes<T>(&self, change: impl FnOnce(&mut BTreeMap<String, v1::Volume>) -> T) -> T {
+        change(&mut self.state.lock().volumes)
+    }
+
+    /// Lets the provider find the data disks of a VM as volumes. The model otherwise lists only separate ones.
+    pub fn list_disks_as_volumes(&self, name: &str) {
+        let state = &mut *self.state.lock();
+        let Some(vm) = state.vms.values().find(|vm| vm.name == name) else { return };
+        for disk in vm.disks.iter().skip(1) {
+            let volume = v1::Volume {
+                urn: disk.volume_urn.clone(),
+                name: disk.name.clone(),
+                size_gib: disk.size_gib,
+                datastore_name: "ds".to_owned(),
+                usable: true,
+                bound: true,
+                machine_urns: vec![vm.urn.clone()],
+                ..v1::Volume::default()
+            };
+            state.volumes.insert(volume.urn.clone(), volume);
+        }
+    }
+
+    /// Lets all running tasks fail.
+    pub fn cancel_tasks(&self) {
+        self.state.lock().tasks.values_mut().filter(|task| task.is_running()).for_each(|task| task.fails = true);
+    }
+
+    pub fn start_vm(&self, name: &str) {
+        let state = &mut *self.state.lock();
+        if let Some(urn) = state.vms.values().find(|vm| vm.name == name).map(|vm| vm.urn.clone()) {
+            state.set_state(&urn, PowerState::Running);
+            self.boot(state, &urn);
+        }
     }
 
     /// Lets the provider delete a volume.

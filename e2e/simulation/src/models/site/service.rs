@@ -13,7 +13,7 @@ use parking_lot::MutexGuard;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 
-use super::{Answer, BootMedia, FOLDER, Operation, PORT_GROUP, Site, State, finished};
+use super::{Answer, BootMedia, COMPUTE_CLUSTER, Defect, FOLDER, Operation, PORT_GROUP_URN, Site, State, finished};
 use crate::{kinds::DCS_CLUSTER, scenarios::PASSWORD};
 
 /// The service for one call.
@@ -63,7 +63,7 @@ impl MachineService for Service {
             id: "site-1".to_owned(),
             urn: "urn:sites:1".to_owned(),
             name: "site".to_owned(),
-            status: "normal".to_owned(),
+            status: if self.site.has(Defect::Abnormal) { "fault" } else { "normal" }.to_owned(),
             version: "8.6".to_owned(),
             capabilities: Vec::new(),
         }))
@@ -72,10 +72,7 @@ impl MachineService for Service {
     async fn resolve_placement(&self, request: Request<v1::ResolvePlacementRequest>) -> Reply<v1::Placement> {
         let request = request.into_inner();
         self.check(&request.session)?;
-        let is_requested = |kind: &&&str| **kind != PORT_GROUP || !request.networks.is_empty();
-        let wrong = request.networks.iter().any(|network| network.port_group_name == "missing").then_some(&PORT_GROUP);
-        let unresolved =
-            self.site.missing.lock().iter().filter(is_requested).chain(wrong).map(|kind| not_found(kind)).collect();
+        let unresolved = self.site.unresolved(&request);
         let template = v1::Template {
             urn: "urn:templates:1".to_owned(),
             name: request.template.unwrap_or_default().name,
@@ -90,7 +87,7 @@ impl MachineService for Service {
             template: Some(template),
             compute_cluster_urn: "urn:clusters:1".to_owned(),
             folder_urn: request.folder.map(|_| FOLDER.to_owned()).unwrap_or_default(),
-            port_group_urns: request.networks.iter().map(|_| "urn:portgroups:1".to_owned()).collect(),
+            port_group_urns: request.networks.iter().map(|_| PORT_GROUP_URN.to_owned()).collect(),
             datastore_urns: request.datastores.iter().map(|_| "urn:datastores:1".to_owned()).collect(),
             unresolved,
             ..v1::Placement::default()
@@ -102,7 +99,10 @@ impl MachineService for Service {
         request: Request<v1::ListComputeClustersRequest>,
     ) -> Reply<v1::ListComputeClustersResponse> {
         self.check(&request.into_inner().session)?;
-        Ok(Response::new(v1::ListComputeClustersResponse::default()))
+        let usable_hosts = if self.site.has(Defect::NoHosts) { 0 } else { 3 };
+        let cluster =
+            v1::ComputeCluster { name: COMPUTE_CLUSTER.to_owned(), hosts: 3, usable_hosts, ..Default::default() };
+        Ok(Response::new(v1::ListComputeClustersResponse { compute_clusters: vec![cluster] }))
     }
 
     async fn create_machine(&self, request: Request<v1::CreateMachineRequest>) -> Reply<v1::Task> {
@@ -191,8 +191,11 @@ impl MachineService for Service {
     }
 
     async fn get_console(&self, request: Request<v1::GetConsoleRequest>) -> Reply<v1::Console> {
-        self.check(&request.into_inner().session)?;
-        Ok(Response::new(v1::Console { output: "login:".to_owned() }))
+        let request = request.into_inner();
+        let name = self.open(&request.session)?.vm(&request.urn)?.name.clone();
+        let has_failed = self.site.has_any(|defect| matches!(defect, Defect::BootError(vm) if vm == name));
+        let output = if has_failed { "error execution phase preflight" } else { "login:" };
+        Ok(Response::new(v1::Console { output: output.to_owned() }))
     }
 
     async fn put_boot_media(&self, request: Request<v1::PutBootMediaRequest>) -> Reply<v1::BootMedia> {
@@ -231,6 +234,9 @@ impl MachineService for Service {
         if let Some(vm) = state.vms.values().find(|vm| vm.boot_media == request.path && !request.path.is_empty()) {
             return Err(MachineError::new(Reason::Conflict, format!("the medium is attached to {}", vm.name)).into());
         }
+        if self.site.has(Defect::FilesAreUnlisted) {
+            return Ok(Response::new(v1::DeleteBootMediaResponse { unlisted: true }));
+        }
         self.site.record(format!("delete boot medium {}", request.path), "");
         let name = request.path.rsplit('/').next().unwrap_or_default();
         state.media.retain(|path, _| path.rsplit('/').next() != Some(name));
@@ -255,7 +261,9 @@ impl MachineService for Service {
         state.volume(&request.urn)?;
         state.volumes.entry(request.urn).and_modify(|volume| {
             (volume.name, volume.owner) = (request.name, request.owner);
-            (volume.independent, volume.persistent) = (true, true);
+            if !self.site.has(Defect::VolumesKeepProperties) {
+                (volume.independent, volume.persistent) = (true, true);
+            }
         });
         Ok(Response::new(v1::AdoptVolumeResponse {}))
     }
@@ -326,9 +334,4 @@ impl MachineService for Service {
         });
         Ok(Response::new(stream.boxed()))
     }
-}
-
-fn not_found(kind: &str) -> v1::Unresolved {
-    let reason = Reason::NotFound.into();
-    v1::Unresolved { kind: kind.to_owned(), name: "missing".to_owned(), reason, message: String::new() }
 }

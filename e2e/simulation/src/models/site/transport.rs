@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use tonic::{Status, body::Body};
 use tower::{Service as _, service_fn, util::BoxCloneSyncService};
 
-use super::{Site, service::Service};
+use super::{Defect, Site, service::Service};
 use crate::{
     faults::CallFault,
     network::{CallError, Network},
@@ -41,7 +41,7 @@ async fn handle(
     if let Some(error) = site.refusals.lock().get(method.as_str()) {
         return Err(error.clone().into());
     }
-    let mut fails = false;
+    let mut fails = site.has_any(|defect| matches!(defect, Defect::TasksFail(failing) if failing == method));
     match fault {
         Some(CallFault::Refuse(number)) if number % 2 == 0 => {
             network.journal.record(&network.instance, call, "refused");

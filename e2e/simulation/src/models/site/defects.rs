@@ -1,0 +1,93 @@
+//! Lasting defects of a site, which an administrator must repair.
+
+use std::time::Duration;
+
+use dcs_proto::{MachineError, error::Reason, v1};
+
+use super::{PORT_GROUP, Site};
+use crate::world::Backend;
+
+/// Name that no object of the site has.
+const MISSING: &str = "missing";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defect {
+    /// No object of a type, such as "VM template", can be used, for this reason.
+    Unresolved(&'static str, Reason),
+    /// The site reports a fault.
+    Abnormal,
+    /// All hosts are in maintenance.
+    NoHosts,
+    /// The tasks of a method fail.
+    TasksFail(&'static str),
+    ClonesHang,
+    /// A clone leaves two running VMs, and no response.
+    ClonesTwice,
+    /// Tasks that expand a disk succeed without effect.
+    DisksDoNotGrow,
+    /// Changes of the properties of a volume succeed without effect.
+    VolumesKeepProperties,
+    /// Guests power their VM off at once.
+    GuestsPowerOff,
+    /// The console of this VM shows an error of kubeadm.
+    BootError(&'static str),
+    /// Datastores do not list their files, so they cannot be deleted.
+    FilesAreUnlisted,
+}
+
+impl Site {
+    pub fn add_defect(&self, defect: Defect) {
+        self.defects.lock().push(defect);
+    }
+
+    pub(super) fn has(&self, defect: Defect) -> bool {
+        self.has_any(|known| known == defect)
+    }
+
+    pub(super) fn has_any(&self, matches: impl Fn(Defect) -> bool) -> bool {
+        self.defects.lock().iter().copied().any(matches)
+    }
+
+    /// Refuses all later calls of a method.
+    pub fn refuse(&self, method: &'static str, error: MachineError) {
+        self.refusals.lock().insert(method, error);
+    }
+
+    /// Ends all refusals, defects and outages.
+    pub fn repair(&self) {
+        self.refusals.lock().clear();
+        self.defects.lock().clear();
+        self.stop_responding(Duration::ZERO);
+        self.journal.notify();
+    }
+
+    /// Returns the objects of a request that cannot be used. No datastore supports lazily zeroed disks.
+    pub(super) fn unresolved(&self, request: &v1::ResolvePlacementRequest) -> Vec<v1::Unresolved> {
+        let references = [
+            ("VM template", &request.template),
+            ("compute cluster", &request.compute_cluster),
+            ("folder", &request.folder),
+        ];
+        let references = references.into_iter().filter_map(|(kind, reference)| Some((kind, &reference.as_ref()?.name)));
+        let networks =
+            request.networks.iter().flat_map(|it| [("switch", &it.switch_name), (PORT_GROUP, &it.port_group_name)]);
+        let datastores = request.datastores.iter().map(|datastore| ("datastore", &datastore.name));
+        let is_lazy = request.datastores.iter().any(|it| it.provisioning() == v1::Provisioning::LazyZeroed);
+        let defects = self.defects.lock();
+        let check = |(kind, name): (&str, &String)| {
+            let reason = match defects.iter().find(|it| matches!(it, Defect::Unresolved(of, _) if *of == kind)) {
+                Some(Defect::Unresolved(_, reason)) => *reason,
+                _ if name == MISSING => Reason::NotFound,
+                _ if kind == "datastore" && is_lazy => Reason::Invalid,
+                _ => return None,
+            };
+            Some(v1::Unresolved {
+                kind: kind.to_owned(),
+                name: name.clone(),
+                reason: reason.into(),
+                message: String::new(),
+            })
+        };
+        references.chain(networks).chain(datastores).filter_map(check).collect()
+    }
+}
