@@ -25,7 +25,10 @@ use xtask::{
 };
 
 use self::tally::Tally;
-use crate::environment::{self, Build, Prepared};
+use crate::{
+    Guests,
+    environment::{self, Build, Prepared},
+};
 
 /// Options of `cargo xtask test`.
 #[derive(Args)]
@@ -109,15 +112,8 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
 /// Installs packages, and builds the programs that several tiers run. Tiers that run at the same time must not do that
 /// themselves.
 fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared>> {
-    // For the commands of the manual, the health checks of Argo CD, and shell scripts.
-    let is_selected = |scenario: &str| options.filter.as_ref().is_none_or(|text| scenario.contains(text.as_str()));
-    let has_flux = options.wants(Tier::E2e) && is_selected("Flux creates, upgrades, scales and prunes a cluster");
-    let has_scripts = options.wants(Tier::Lint) || options.wants(Tier::Node);
-    let has_manual = options.wants(Tier::E2e) && is_selected("the commands of the manual work");
-    for (is_needed, program) in [(has_manual, "jq"), (has_flux, "lua5.1"), (has_scripts, "shellcheck")] {
-        if is_needed {
-            packages::ensure_for_test(program, progress)?;
-        }
+    if options.wants(Tier::Lint) || options.wants(Tier::Node) {
+        packages::ensure_for_test("shellcheck", progress)?;
     }
     let problem = options.wants(Tier::Node).then(environment::sandbox_problem).flatten();
     if let Some(problem) = &problem {
@@ -130,8 +126,8 @@ fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared>> {
     // The other tiers use kubeadm and etcdctl.
     let needs = Needs { nodes: true, upstream: options.wants(Tier::E2e) };
     let prepared = environment::prepare(options.assets.as_deref(), needs, Build::Debug, sandboxes, progress)?;
-    if has_flux {
-        toolchain::flux(progress)?;
+    if options.wants(Tier::E2e) {
+        tiers::provide_needs(Guests::Memory, &prepared, options, progress)?;
     }
     Ok(Some(prepared))
 }

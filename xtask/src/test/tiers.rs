@@ -7,7 +7,8 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use xtask::{cloud_init, command, fleet::name, packages, paths, progress::Progress, released, toolchain};
+use clap::ValueEnum;
+use xtask::{cloud_init, command, fleet::name, needs::Need, packages, paths, progress::Progress, released, toolchain};
 
 use super::{
     Options, Tier,
@@ -24,7 +25,7 @@ use crate::{
 };
 
 /// Environments in which scenarios with memory guests run at the same time.
-const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2"];
+const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2", "memory-3"];
 /// The same for real nodes, which need more CPU time. Only `--soak` has enough scenarios for both.
 const NODE_ENVIRONMENTS: &[&str] = &["test-1", "test-2"];
 
@@ -39,7 +40,7 @@ pub fn run(tier: Tier, options: &Options, prepared: Option<&Prepared>, progress:
         Tier::Unit => unit(options, progress),
         Tier::Simulation => simulation(options, progress),
         Tier::Api => api(prepared()?, options, progress),
-        Tier::E2e => e2e(prepared()?, options, progress),
+        Tier::E2e => scenarios(prepared()?, Guests::Memory, MEMORY_ENVIRONMENTS, options),
         Tier::Node => match environment::sandbox_problem() {
             Some(problem) => Ok(Tally::skipped("the node tier", &problem)),
             None => node(prepared()?, options, progress),
@@ -78,10 +79,11 @@ fn api(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Ta
     tally += boot_data(prepared, options, progress)?;
     let mut etcd = ignored(Library("controlplane_kubeadm"), options, progress)?;
     tally += watch(etcd.env("BASALT_TOOLCHAIN_BIN", prepared.toolchain()), "", cargo_tally)?;
-    if command::output(ignored(Integration("rest"), options, progress)?.arg("--list"))?.contains(": test") {
+    let mut page = ignored(Integration("rest"), options, progress)?;
+    if command::output(Command::new(page.get_program()).args(page.get_args()).arg("--list"))?.contains(": test") {
         packages::ensure_for_test("chromium", progress)?;
         tally += match packages::find("chromium") {
-            Some(_) => watch(&mut ignored(Integration("rest"), options, progress)?, "", cargo_tally)?,
+            Some(_) => watch(&mut page, "", cargo_tally)?,
             None => Tally::skipped("the page of the simulated site", "Chromium is not installed"),
         };
     }
@@ -95,18 +97,32 @@ fn ignored(target: environment::TestTarget, options: &Options, progress: &Progre
     Ok(tests)
 }
 
-/// Returns whether `--soak` selects a scenario whose name contains a text. Some need builds that take many minutes.
-fn is_soaked(scenario: &str, guests: Guests, prepared: &Prepared, options: &Options) -> Result<bool> {
+/// Installs and builds what the selected scenarios need. Some builds take many minutes.
+pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, progress: &Progress) -> Result<()> {
     let mut list = prepared.e2e();
-    list.args(["run", "--list", "--soak", "--guests", &name(guests)]).args(filter(options));
-    Ok(options.soak && command::output(&mut list)?.contains(scenario))
-}
-
-fn e2e(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Tally> {
-    if is_soaked("last release", Guests::Memory, prepared, options)? {
-        released::build(progress)?;
+    list.args(["run", "--needs", "--guests", &name(guests)]).args(filter(options));
+    let listed = command::output(list.args(options.soak.then_some("--soak")))?;
+    let is_needed = |need: &Need| listed.lines().any(|line| line == name(*need));
+    if guests == Guests::Sandbox {
+        let previous = is_needed(&Need::PreviousKubernetes).then(|| toolchain::previous_kubernetes(progress));
+        prepared.build_images(previous.transpose()?.as_deref())?;
     }
-    scenarios(prepared, Guests::Memory, MEMORY_ENVIRONMENTS, options)
+    for need in Need::value_variants().iter().copied().filter(is_needed) {
+        match need {
+            Need::Jq | Need::Lua => need.program().map_or(Ok(()), |it| packages::ensure_for_test(it, progress))?,
+            Need::Flux => _ = toolchain::flux(progress)?,
+            Need::LastRelease => released::build(progress)?,
+            Need::Release => {
+                let stage = progress.stage("release");
+                command::run(Command::new(env::current_exe()?).arg("release"), &stage)?;
+                stage.done("");
+            }
+            Need::PreviousKubernetes => {}
+            Need::NodeImage => qemu::prepare(prepared, image::NODE_IMAGE, progress)?,
+            Need::PlainImage => qemu::prepare(prepared, qemu::PLAIN_IMAGE, progress)?,
+        }
+    }
+    Ok(())
 }
 
 /// Tests bootstrap data with cloud-init, Ignition and kubeadm. Tests whose program is not available are skipped.
@@ -135,19 +151,7 @@ fn node(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<T
     // Before the tier `lint` locks the directory of the build.
     let mut scripts = ignored(Library("dcs_controller"), options, progress)?;
     let mut sandbox = ignored(Integration("sandbox"), options, progress)?;
-    let runs = |scenario: &str| is_soaked(scenario, Guests::Sandbox, prepared, options);
-    let previous = runs("next minor version")?.then(|| toolchain::previous_kubernetes(progress)).transpose()?;
-    prepared.build_images(previous.as_deref())?;
-    for (scenario, definition) in [("node image", image::NODE_IMAGE), ("plain image", qemu::PLAIN_IMAGE)] {
-        if runs(scenario)? {
-            qemu::prepare(prepared, definition, progress)?;
-        }
-    }
-    if runs("released images")? {
-        let stage = progress.stage("release");
-        command::run(Command::new(env::current_exe()?).arg("release"), &stage)?;
-        stage.done("");
-    }
+    provide_needs(Guests::Sandbox, prepared, options, progress)?;
     let mut tally = Tally::default();
     if packages::find("shellcheck").is_none() {
         scripts.args(["--skip", "shellcheck"]);

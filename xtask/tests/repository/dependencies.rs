@@ -99,3 +99,20 @@ fn test_platform_is_smaller_than_the_product() {
     let (platform, product) = (lines(&[]) - rest, lines(&[":!e2e", ":!xtask", ":!*/config/crd/*"]));
     assert!(platform < product, "e2e/ has {platform} lines, and the product {product}");
 }
+
+/// Otherwise the first run compiles these libraries, and all that use them, once for each version.
+#[test]
+fn go_modules_pin_the_same_libraries() {
+    for library in ["k8s.io/client-go", "google.golang.org/grpc", "google.golang.org/protobuf", "golang.org/x/net"] {
+        let mut versions = ["kubernetes", "cluster-api", "coredns", "flannel"]
+            .map(|folder| {
+                let text =
+                    fs::read_to_string(paths::workspace().join("e2e/toolchain").join(folder).join("go.mod")).unwrap();
+                let mut words = text.split_whitespace().skip_while(|word| *word != library);
+                words.nth(1).unwrap().to_owned()
+            })
+            .to_vec();
+        versions.dedup();
+        assert_eq!(versions.len(), 1, "{library}: {versions:?}");
+    }
+}

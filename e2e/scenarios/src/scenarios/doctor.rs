@@ -1,6 +1,6 @@
 //! `kubectl basalt doctor` with real API servers, for the checks that need more than objects.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, process::Output, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -32,11 +32,15 @@ pub async fn check_site(environment: &Environment, shape: &Shape) -> Result<()> 
     expect(&diagnosis, &["providers", "leases", "site-clock", "site-drs", "site-storage", "sites", "orphans"], "Ok")
 }
 
+/// Runs `kubectl basalt` in the namespace of a cluster. Its exit code also depends on what a scenario does not check.
+pub async fn plugin(environment: &Environment, kubeconfig: &Path, shape: &Shape, arguments: &[&str]) -> Result<Output> {
+    let mut plugin = Command::new(environment.inputs.binaries.join("kubectl-basalt"));
+    plugin.args(arguments).args(["--namespace", &shape.namespace, "--kubeconfig"]).arg(kubeconfig);
+    Ok(timeout(TIMEOUT, plugin.kill_on_drop(true).output()).await??)
+}
+
 async fn run(environment: &Environment, kubeconfig: &Path, shape: &Shape, options: &[&str]) -> Result<Value> {
-    let mut doctor = Command::new(environment.inputs.binaries.join("kubectl-basalt"));
-    doctor.args(["doctor", "--output=json", "--namespace", &shape.namespace]).args(options);
-    // The exit code also depends on other checks, which fail where the providers have no Pods.
-    let output = timeout(TIMEOUT, doctor.arg("--kubeconfig").arg(kubeconfig).kill_on_drop(true).output()).await??;
+    let output = plugin(environment, kubeconfig, shape, &[&["doctor", "--output=json"], options].concat()).await?;
     serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 

@@ -17,6 +17,7 @@ mod permissions;
 mod placement;
 pub mod pod_network;
 pub mod qemu;
+mod quorum;
 mod released;
 mod remediation;
 mod self_hosted;
@@ -35,7 +36,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use clap::Args;
-use xtask::{packages, progress::Progress};
+use xtask::{fleet::name, needs::Need, packages, progress::Progress};
 
 use crate::{
     cluster::{BootFormat, NAMESPACE, Shape},
@@ -73,6 +74,9 @@ pub struct Options {
     /// List the scenarios and stop
     #[arg(long)]
     pub list: bool,
+    /// List the packages and builds that the scenarios need, and stop
+    #[arg(long)]
+    pub needs: bool,
 }
 
 /// Name, clusters (index, control plane machines, workers, boot format) and function of a scenario.
@@ -86,6 +90,8 @@ struct Scenario {
 enum Run {
     /// Create, use, delete.
     Lifecycle,
+    /// The same with the real cloud-init.
+    CloudInit,
     /// The same, and check that an idle cluster causes no writes, and that the cluster behaves as recorded.
     Conformance,
     /// Check the pod network and the security settings of the default template.
@@ -112,6 +118,8 @@ enum Run {
     GitOps,
     /// A user deletes and replaces the objects of a cluster.
     Mistakes,
+    /// Most control plane VMs are deleted at the site.
+    LostQuorum,
     /// Upgrade a cluster with persistent disks to the next minor version.
     Upgrade,
     /// Run the commands of the manual.
@@ -139,6 +147,22 @@ const SCENARIOS: &[Scenario] = &[
         clusters: &[(7, 1, 1, BootFormat::Ignition)],
         run: Run::Crashes,
     },
+    Scenario { name: "the commands of the manual work", clusters: &[], run: Run::Manual },
+    Scenario {
+        name: "clusterctl replaces upstream's kubeadm providers, restores them, and moves the cluster",
+        clusters: &[(9, 1, 1, BootFormat::Ignition)],
+        run: Run::Clusterctl,
+    },
+    Scenario {
+        name: "clusterctl moves a cluster while a volume is passed on",
+        clusters: &[(12, 3, 0, BootFormat::Ignition)],
+        run: Run::MoveDuringHandover,
+    },
+    Scenario {
+        name: "a worker that hangs is restarted, and replaced if that does not help",
+        clusters: &[(14, 1, 1, BootFormat::Ignition)],
+        run: Run::Remediation,
+    },
     Scenario {
         name: "a cluster with persistent disks is upgraded to the next minor version",
         clusters: &[(14, 3, 1, BootFormat::Ignition)],
@@ -159,7 +183,6 @@ const SCENARIOS: &[Scenario] = &[
         clusters: &[(17, 1, 1, BootFormat::Ignition)],
         run: Run::Mistakes,
     },
-    Scenario { name: "the commands of the manual work", clusters: &[], run: Run::Manual },
     Scenario {
         name: "three and two with Ignition: idle, use, conformance",
         clusters: &[(1, 3, 2, BootFormat::Ignition)],
@@ -181,29 +204,19 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::Flavors,
     },
     Scenario {
+        name: "one and one with cloud-init",
+        clusters: &[(19, 1, 1, BootFormat::CloudConfig)],
+        run: Run::CloudInit,
+    },
+    Scenario {
         name: "the default template connects pods and encrypts Secrets",
         clusters: &[(24, 1, 1, BootFormat::Ignition)],
         run: Run::DefaultTemplate,
     },
     Scenario {
-        name: "clusterctl replaces upstream's kubeadm providers, restores them, and moves the cluster",
-        clusters: &[(9, 1, 1, BootFormat::Ignition)],
-        run: Run::Clusterctl,
-    },
-    Scenario {
-        name: "clusterctl moves a cluster while a volume is passed on",
-        clusters: &[(12, 3, 0, BootFormat::Ignition)],
-        run: Run::MoveDuringHandover,
-    },
-    Scenario {
         name: "a cluster of the published provider is taken over",
         clusters: &[(13, 1, 1, BootFormat::Ignition)],
         run: Run::Takeover,
-    },
-    Scenario {
-        name: "a worker that hangs is restarted, and replaced if that does not help",
-        clusters: &[(14, 1, 1, BootFormat::Ignition)],
-        run: Run::Remediation,
     },
     Scenario {
         name: "a wrong version is reported and corrected",
@@ -245,6 +258,7 @@ const SCENARIOS: &[Scenario] = &[
         clusters: &[(18, 3, 1, BootFormat::Ignition)],
         run: Run::Released,
     },
+    Scenario { name: "a lost quorum is named", clusters: &[(28, 3, 0, BootFormat::Ignition)], run: Run::LostQuorum },
     Scenario {
         name: "killed at one effect per cluster",
         clusters: &[(8, 1, 1, BootFormat::Ignition)],
@@ -261,6 +275,11 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
         scenario.supports(options.guests)
             && options.filter.as_ref().is_none_or(|text| scenario.name.contains(text.as_str()))
     });
+    if options.needs {
+        let running = selected.filter(|scenario| options.soak || !scenario.needs_soak(options.guests));
+        running.flat_map(Scenario::needs).for_each(|need| println!("{}", name(*need)));
+        return Ok((0, 0, 0));
+    }
     let (selected, skipped): (Vec<_>, Vec<_>) =
         selected.partition(|scenario| scenario.reason_to_skip(options).is_none());
     if options.list {
@@ -347,27 +366,38 @@ impl Scenario {
             Run::Clusterctl | Run::MoveDuringHandover | Run::Remediation | Run::Manual | Run::Flavors => {
                 guests == Guests::Memory
             }
-            Run::GitOps | Run::Mistakes | Run::Released => guests == Guests::Memory,
+            Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum => guests == Guests::Memory,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
-            Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
+            Run::CloudInit | Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
             _ => guests != Guests::Qemu,
         }
     }
 
-    fn reason_to_skip(&self, options: &Options) -> Option<&'static str> {
-        if self.run == Run::Manual && packages::find("jq").is_none() {
-            return Some("jq is not installed");
+    fn needs(&self) -> &'static [Need] {
+        match self.run {
+            Run::Manual => &[Need::Jq],
+            Run::GitOps => &[Need::Lua, Need::Flux],
+            Run::Released => &[Need::LastRelease],
+            Run::SelfHosted => &[Need::Release],
+            Run::Upgrade => &[Need::PreviousKubernetes],
+            Run::NodeImage | Run::PublishedOnNodeImage => &[Need::NodeImage],
+            Run::PlainImage => &[Need::PlainImage],
+            _ => &[],
         }
-        if self.run == Run::GitOps && packages::find(gitops::LUA).is_none() {
-            return Some("Lua 5.1 is not installed");
-        }
-        (!options.soak && self.needs_soak(options.guests)).then_some("--soak")
+    }
+
+    fn reason_to_skip(&self, options: &Options) -> Option<String> {
+        let mut programs = self.needs().iter().filter_map(|need| need.program());
+        let missing = programs.find(|program| packages::find(program).is_none());
+        let is_slow = !options.soak && self.needs_soak(options.guests);
+        missing.map(|program| format!("{program} is not installed")).or_else(|| is_slow.then(|| "--soak".to_owned()))
     }
 
     /// Whether a scenario takes too long for CI. Sandbox guests run only what depends on real nodes.
     fn needs_soak(&self, guests: Guests) -> bool {
-        let needs_nodes = matches!(self.run, Run::Lifecycle | Run::Conformance | Run::DefaultTemplate);
-        matches!(self.run, Run::SingleCrashes | Run::Released) || guests != Guests::Memory && !needs_nodes
+        let needs_nodes = matches!(self.run, Run::CloudInit | Run::Conformance | Run::DefaultTemplate);
+        matches!(self.run, Run::SingleCrashes | Run::Released | Run::LostQuorum)
+            || guests != Guests::Memory && !needs_nodes
     }
 
     fn shapes(&self, version: &str, network: Network) -> Vec<Shape> {
@@ -414,7 +444,7 @@ impl Scenario {
         progress: &Progress,
     ) -> Result<()> {
         match self.run {
-            Run::Lifecycle => lifecycle::run(environment, shapes, progress).await?,
+            Run::Lifecycle | Run::CloudInit => lifecycle::run(environment, shapes, progress).await?,
             Run::Conformance => lifecycle::conformance(environment, shapes, options, progress).await?,
             Run::DefaultTemplate => default_template::run(environment, shapes, progress).await?,
             Run::Flavors => flavors::run(environment, shapes, progress).await?,
@@ -427,6 +457,7 @@ impl Scenario {
             Run::Remediation => remediation::run(environment, shapes, progress).await?,
             Run::GitOps => gitops::run(environment, &shapes[0], progress).await?,
             Run::Mistakes => mistakes::run(environment, &shapes[0], progress).await?,
+            Run::LostQuorum => quorum::run(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::Released => released::run(environment, &shapes[0], progress).await?,
             Run::Manual => manual::run(environment, progress).await?,

@@ -10,7 +10,7 @@ use xtask::paths;
 use crate::{cluster::Shape, environment::Environment, manifests, process, tree};
 
 /// Name of the interpreter.
-pub const LUA: &str = "lua5.1";
+const LUA: &str = "lua5.1";
 
 /// Returns the health of each object of a cluster that has a check.
 pub(super) async fn health(environment: &Environment, shape: &Shape) -> Result<BTreeMap<String, String>> {

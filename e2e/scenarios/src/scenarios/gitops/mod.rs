@@ -14,8 +14,6 @@ use kube::{
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-pub use argo_cd::LUA;
-
 use super::steps;
 use crate::{
     cluster::Shape,

@@ -1,0 +1,36 @@
+//! Two of three control plane VMs are deleted at the site.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use reqwest::Method;
+use serde_json::json;
+use xtask::progress::Progress;
+
+use super::{doctor, steps};
+use crate::{cluster::Shape, environment::Environment, wait};
+
+/// Much shorter than the period after which all VMs are read anyway.
+const TIMEOUT: Duration = Duration::from_secs(240);
+
+/// `kubectl basalt why` must name the lost quorum, and the cluster can still be deleted.
+pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    steps::create(environment, shape, progress).await?;
+    steps::media_deleted(environment, shape).await?;
+    let stage = progress.stage("why names the lost quorum");
+    for number in 1..=2 {
+        environment.site.request(Method::DELETE, &format!("vms/{}-cp-{number}", shape.name), &json!({})).await?;
+    }
+    let why = wait::until(TIMEOUT, async || {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let arguments = ["why", "cluster", &shape.name];
+        let why = doctor::plugin(environment, &environment.management.kubeconfig, shape, &arguments).await?;
+        let why = String::from_utf8(why.stdout)?;
+        Ok(if why.contains("2 of 3 members are lost") { Ok(why) } else { Err(why) })
+    })
+    .await?;
+    ensure!(!why.contains("Delete the Machine"), "the advice is wrong:\n{why}");
+    stage.done("");
+    progress.line(why);
+    steps::delete(environment, shape, progress).await
+}
