@@ -67,7 +67,7 @@
         has served:
           waits: user
           cause: All control plane Machines are deleted, and the data of etcd with them.
-          cure: If you restore the management cluster, wait for its Machines. Otherwise start empty, as the message describes.
+          cure: If you restore the management cluster, restore the Machines too. Otherwise create the Cluster again.
         version skew policy:
           waits: user
           cause: The versions of the workers and of the control plane are too far apart.

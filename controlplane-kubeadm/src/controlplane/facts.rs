@@ -30,7 +30,8 @@ pub struct Facts {
     pub etcd_target: EtcdTarget,
     /// Whether the API server has answered at least once.
     pub initialized: bool,
-    /// Whether the annotation of the control plane or the Node of a worker shows that the cluster has served.
+    /// Whether the annotation of the control plane, the status of the Cluster or the Node of a worker shows that the
+    /// cluster has served.
     pub has_served: bool,
     /// Whether core Cluster API may still be connected to an API server of the cluster.
     pub is_core_connected: bool,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-const PERIOD: Duration = Duration::from_millis(300);
+const PERIOD: Duration = Duration::from_millis(500);
 
 /// Calls `check` until it returns a value. Until then it returns a description of the current state, which is in the error
 /// after the timeout.

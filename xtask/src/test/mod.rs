@@ -1,7 +1,7 @@
 //! `cargo xtask test`: runs all tests in tiers, and prints the totals.
 //!
-//! Scenarios with memory guests mostly wait, so the other tiers run beside them. Those with timeouts run one after
-//! another, because two cores are overloaded otherwise. Lint and simulation take the time that remains.
+//! Scenarios often wait, so the other tiers run beside them. The two tiers of scenarios run one after another, because
+//! two cores are overloaded otherwise. Builds, lint and simulation take the CPU time that remains.
 
 mod lint;
 mod tally;
@@ -82,12 +82,13 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
         wanted.map(|&tier| (tier, run_tier(tier, options, prepared.as_ref(), progress))).collect()
     };
     let lanes = thread::scope(|scope| {
-        let e2e = scope.spawn(|| run_lane(&[Tier::E2e]));
-        let first = run_lane(&[Tier::Unit, Tier::Api]);
-        let node = scope.spawn(|| run_lane(&[Tier::Node]));
-        let last = run_lane(&[Tier::Lint, Tier::Simulation]);
-        let [e2e, node] = [e2e, node].map(|lane| lane.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
-        [first, last, e2e, node]
+        let scenarios = scope.spawn(|| run_lane(&[Tier::E2e, Tier::Node]));
+        let unit = run_lane(&[Tier::Unit]);
+        let api = scope.spawn(|| run_lane(&[Tier::Api]));
+        let last = run_lane(&[Tier::Simulation, Tier::Lint]);
+        let [api, scenarios] =
+            [api, scenarios].map(|lane| lane.join().unwrap_or_else(|cause| panic::resume_unwind(cause)));
+        [unit, api, last, scenarios]
     });
     let mut total = Tally::default();
     for (tier, (tally, time)) in lanes.into_iter().flatten() {

@@ -29,6 +29,9 @@ const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2", "memory-3"];
 /// The same for real nodes, which need more CPU time. Only `--soak` has enough scenarios for both.
 const NODE_ENVIRONMENTS: &[&str] = &["test-1", "test-2"];
 
+/// Garbage collection of API servers and other Go programs. They use most of the CPU time of a run.
+const GO_SETTINGS: [(&str, &str); 2] = [("GOGC", "400"), ("GOMEMLIMIT", "1536MiB")];
+
 /// Factor for the number of simulated worlds with `--soak`. They take about half an hour.
 const SOAK: u32 = 200;
 
@@ -73,7 +76,7 @@ fn filter(options: &Options) -> impl Iterator<Item = &str> {
 
 fn api(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Tally> {
     let mut e2e = prepared.e2e();
-    e2e.arg("api").args(filter(options));
+    e2e.envs(GO_SETTINGS).arg("api").args(filter(options));
     e2e.arg("--model-tests").arg(environment::build_tests(Integration("conformance"), progress)?);
     let mut tally = watch(&mut e2e, "", e2e_tally)?;
     tally += boot_data(prepared, options, progress)?;
@@ -148,18 +151,17 @@ fn boot_data(prepared: &Prepared, options: &Options, progress: &Progress) -> Res
 }
 
 fn node(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Tally> {
-    // Before the tier `lint` locks the directory of the build.
+    provide_needs(Guests::Sandbox, prepared, options, progress)?;
+    let mut tally = scenarios(prepared, Guests::Sandbox, &NODE_ENVIRONMENTS[..=usize::from(options.soak)], options)?;
+    // These wait while another tier locks the directory of the build.
     let mut scripts = ignored(Library("dcs_controller"), options, progress)?;
     let mut sandbox = ignored(Integration("sandbox"), options, progress)?;
-    provide_needs(Guests::Sandbox, prepared, options, progress)?;
-    let mut tally = Tally::default();
     if packages::find("shellcheck").is_none() {
         scripts.args(["--skip", "shellcheck"]);
         tally += Tally::skipped("shellcheck of boot scripts", "it is not installed");
     }
     tally += watch(&mut scripts, "", cargo_tally)?;
     tally += watch(sandbox.env("BASALT_IMAGE_DIR", prepared.images()), "", cargo_tally)?;
-    tally += scenarios(prepared, Guests::Sandbox, &NODE_ENVIRONMENTS[..=usize::from(options.soak)], options)?;
     Ok(tally)
 }
 
@@ -170,7 +172,7 @@ fn scenarios(prepared: &Prepared, guests: Guests, environments: &[&str], options
     let run = |environment: &str| {
         let mut e2e = prepared.e2e();
         e2e.args(["run", "--guests", &name(guests), "--environment", environment]).arg("--shared").arg(&shared);
-        e2e.args(filter(options)).args(options.soak.then_some("--soak"));
+        e2e.envs(GO_SETTINGS).args(filter(options)).args(options.soak.then_some("--soak"));
         e2e.args((options.record && guests == Guests::Sandbox).then_some("--record"));
         watch(&mut e2e, &format!("{environment}  "), e2e_tally)
     };

@@ -51,9 +51,8 @@ impl PreflightCheckResults {
         }
         if self.data_lost {
             lines.push(format!(
-                "* the cluster has served, so a new Machine would replace its data with an empty etcd; if Machines are \
-                 being restored, wait for them; to start empty, delete the Machines of the workers and remove the \
-                 annotation {SERVED}"
+                "* the cluster has served, and a new Machine would have an empty etcd: restore the Machines if their VMs \
+                 exist, or delete the Cluster and create it again; if it is new, remove the annotation {SERVED}"
             ));
         }
         let causes = [

@@ -292,7 +292,9 @@ impl ManagementState {
             local_kubelet_mode: self.desired.parsed_version().is_none_or(|version| version.is_at_least(1, 31)),
             etcd_target: etcd_target(&self.desired),
             initialized: state.initialized,
-            has_served: self.annotation(SERVED).is_some() || self.has_worker_node,
+            has_served: self.annotation(SERVED).is_some()
+                || self.has_worker_node
+                || self.cluster.is_control_plane_initialized(),
             is_core_connected: self.is_core_connected(),
             certificates_available: state.certificates_available,
             pending_version: self.pending_version(),

@@ -9,10 +9,7 @@ use cluster_api::{
     labels::{CONTROL_PLANE, PRE_TERMINATE_HOOK},
     v1beta2::Machine,
 };
-use kube::{
-    ResourceExt,
-    api::{DynamicObject, ListParams},
-};
+use kube::{ResourceExt, api::ListParams};
 use reqwest::Method;
 use serde_json::{Value, json};
 use xtask::progress::Progress;
@@ -26,7 +23,6 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(200);
-const SERVED: &str = "controlplane.cluster.x-k8s.io/served";
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let mut objects = flavor::render(environment, shape, Flavor::PersistentDisks, &[]).await?;
@@ -39,8 +35,8 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     objects.extend(others.into_iter().filter(is_of_control_plane));
     steps::apply_as_user(environment, &objects).await?;
 
-    let stage = progress.stage("deleting the only control plane machine, and starting empty");
-    lose_control_plane(environment, shape).await?;
+    let stage = progress.stage("deleting the first machine");
+    delete_first_machine(environment, shape).await?;
     stage.done("");
     steps::available(environment, shape, progress).await?;
     let volumes = persistent_volumes(environment, shape).await?;
@@ -59,6 +55,10 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     ensure!(now.keys().eq(volumes.keys()) && now != volumes, "the volumes were {volumes:?} and are {now:?}");
     invariants::hold(environment, shape).await?;
 
+    let stage = progress.stage("deleting the only control plane machine");
+    lose_control_plane(environment, shape).await?;
+    stage.done("");
+
     let stage = progress.stage("deleting the namespace");
     kubectl(environment, shape, &["delete", "namespace", &shape.namespace]).await?;
     let remaining = steps::site_objects(environment, shape).await?;
@@ -72,23 +72,39 @@ async fn kubectl(environment: &Environment, shape: &Shape, arguments: &[&str]) -
         .await
 }
 
-/// Deletes the first machine as soon as it serves. No other one follows until the user asks for an empty cluster, which
-/// core Cluster API must then connect to.
-async fn lose_control_plane(environment: &Environment, shape: &Shape) -> Result<()> {
-    let control_planes = tree::api(&environment.management.client, &shape.namespace, tree::CONTROL_PLANE);
-    let wait_for = async |what: &str, is_met: fn(&DynamicObject) -> bool| {
-        wait::until(TIMEOUT, async || {
-            let is_met = control_planes.list(&ListParams::default()).await?.iter().any(is_met);
-            Ok(wait::met(is_met, || format!("the control plane does not report {what}")))
-        })
-        .await
+/// Deletes the first machine as soon as its etcd runs.
+async fn delete_first_machine(environment: &Environment, shape: &Shape) -> Result<()> {
+    let host = format!("\"{}-cp-1\"", shape.name);
+    let member = async {
+        while !environment.site.control("guest-clusters").await?.to_string().contains(&host) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        anyhow::Ok(())
     };
-    wait_for("that it has served", |it| it.annotations().contains_key(SERVED)).await?;
+    tokio::time::timeout(TIMEOUT, member).await.context("etcd does not start")??;
+    let first = steps::machines(environment, shape).await?.into_iter().find(Machine::is_control_plane);
+    let first = first.context("there is no control plane machine")?.name_any();
+    let machines = tree::api(&environment.management.client, &shape.namespace, tree::MACHINE);
+    machines.delete(&first, &kube::api::DeleteParams::default()).await?;
+    wait::until(TIMEOUT, async || {
+        let machine = machines.get_opt(&first).await?;
+        Ok(machine
+            .map_or(Ok(()), |machine| Err(format!("the first Machine has the status {}", machine.data["status"]))))
+    })
+    .await
+}
+
+/// Deletes the control plane machine of a cluster that serves. No other one may follow.
+async fn lose_control_plane(environment: &Environment, shape: &Shape) -> Result<()> {
     kubectl(environment, shape, &["delete", "machines", "--selector", CONTROL_PLANE]).await?;
-    wait_for("the loss", |it| it.data["status"]["conditions"].to_string().contains(SERVED)).await?;
+    wait::until(TIMEOUT, async || {
+        let get = ["get", "kubeadmcontrolplanes", "--output=jsonpath={..conditions[*].message}"];
+        let messages = kubectl(environment, shape, &get).await?;
+        Ok(wait::met(messages.contains("the cluster has served"), || format!("the loss is not reported: {messages}")))
+    })
+    .await?;
     ensure!(!steps::machines(environment, shape).await?.iter().any(Machine::is_control_plane), "a machine follows");
-    kubectl(environment, shape, &["delete", "machines", "--all"]).await?;
-    kubectl(environment, shape, &["annotate", "kubeadmcontrolplanes", "--all", &format!("{SERVED}-")]).await.map(drop)
+    Ok(())
 }
 
 /// Replaces the objects of the providers with their manifests, in which the disks have grown.

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster_api::labels::{CERTIFICATES_EXPIRY, REMEDIATE_MACHINE};
-use controlplane_kubeadm::{controlplane::Settings, etcd::EtcdTimeouts};
+use controlplane_kubeadm::{api::names::SERVED, controlplane::Settings, etcd::EtcdTimeouts};
 use futures::FutureExt;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -72,8 +72,11 @@ async fn run(world: World) -> Result<(), Violation> {
     user::make_mistakes(&world, mistakes::ALL, &configuration.replicas).await?;
     wait_until_updated(&world, configuration.replicas).await?;
     common::check_idle(&world).await?;
-    // Users delete their manifests in any order.
     let user = user::User { world: &world, random };
+    if user.random.one_in(2) {
+        mistakes::delete_only_machine(&user).await?;
+    }
+    // Users delete their manifests in any order.
     if user.random.one_in(2) {
         user.delete(KUBEADM_CONTROL_PLANE, "cp", kube_model::Propagation::Background);
     }
@@ -159,7 +162,7 @@ async fn delete_first_machine(world: &World, random: &SeededRandom) -> Result<()
     world.wait_until("converges", TIMEOUT, || is_decided().then_some(()).ok_or("no Machine follows".into())).await?;
     // The provider may have seen a Node before it saw the deletion.
     if !has_successor() {
-        mistakes::start_empty(&world.user);
+        world.user.merge(KUBEADM_CONTROL_PLANE, "cp", json!({"metadata": {"annotations": {SERVED: null}}}));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{TIMEOUT, checks::wait_until_updated};
 use crate::{
     journal::Violation,
-    kinds::{KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, SECRET, SIM_MACHINE, SIM_TEMPLATE},
+    kinds::{CLUSTER, KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, SECRET, SIM_MACHINE, SIM_TEMPLATE},
     scenarios::user::{Mistake, User},
     store::{Store, is_deleting, items, text},
 };
@@ -25,7 +25,6 @@ pub(super) const ALL: &[Mistake<u64>] = &[
     ("deletes the kubeconfig", |user, replicas| keeping_machines(user, *replicas, delete_kubeconfig(user)).boxed()),
     ("restores a backup", |user, replicas| keeping_machines(user, *replicas, restore(user)).boxed()),
     ("replaces the control plane with its manifest", |user, replicas| replace(user, *replicas).boxed()),
-    ("deletes the only Machine", |user, replicas| delete_only_machine(user, *replicas).boxed()),
 ];
 
 /// Makes a mistake on a control plane in its desired state, which must return to it with the same Machines and CA.
@@ -117,10 +116,9 @@ async fn replace(user: &User<'_>, replicas: u64) -> Done {
     Ok(())
 }
 
-/// The cluster is lost, and its status too. No empty one may replace it before the user asks for that.
-async fn delete_only_machine(user: &User<'_>, replicas: u64) -> Done {
+/// The cluster is lost, and its status too. No empty one may replace it.
+pub(super) async fn delete_only_machine(user: &User<'_>) -> Done {
     let store = &user.world.user;
-    wait_until_updated(user.world, replicas).await?;
     let machines = store.list(MACHINE);
     let [only] = machines.as_slice() else { return Ok(()) };
     user.world.workload.set_expendable(text(only, "/metadata/name"));
@@ -129,20 +127,16 @@ async fn delete_only_machine(user: &User<'_>, replicas: u64) -> Done {
     user.world.wait_until("empty cluster", TIMEOUT, is_refused).await?;
     user.replace(KUBEADM_CONTROL_PLANE, "cp")?;
     store.merge_status(KUBEADM_CONTROL_PLANE, "cp", Value::Null);
+    store.merge_status(CLUSTER, "c", json!({"initialization": {"controlPlaneInitialized": null}}));
     user.look_away().await;
     user.world.wait_until("empty cluster", TIMEOUT, is_refused).await?;
     if !store.list(MACHINE).is_empty() {
         return Err(Violation::new("empty cluster", "a Machine was created without the data of the cluster"));
     }
-    start_empty(store);
     Ok(())
 }
 
 pub(super) fn refuses_empty_cluster(store: &Store) -> bool {
     let control_plane = store.get(KUBEADM_CONTROL_PLANE, "cp").unwrap_or_default();
     items(&control_plane, "/status/conditions").any(|condition| text(condition, "/message").contains(SERVED))
-}
-
-pub(super) fn start_empty(store: &Store) {
-    store.merge(KUBEADM_CONTROL_PLANE, "cp", json!({"metadata": {"annotations": {SERVED: null}}}));
 }
