@@ -226,7 +226,7 @@ fn decide(facts: &Facts, decision: &mut Decision) -> Result<Step, Wait> {
 
 fn initialize(facts: &Facts) -> Result<Step, Wait> {
     // Kubelets would accept an empty cluster with the same authority, and stop all their pods.
-    if facts.has_served {
+    if facts.has_served && facts.managed_etcd() {
         return Err(Wait::Preflight(PreflightCheckResults { data_lost: true, ..PreflightCheckResults::default() }));
     }
     // Certificates that can be generated exist by now. A missing one was lost, or the user has yet to provide it.

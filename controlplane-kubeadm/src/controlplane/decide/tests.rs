@@ -345,6 +345,7 @@ fn never_initializes_a_cluster_that_has_served() {
         let facts = Facts { replicas: 3, has_served: true, initialized, ..settled(0) };
         assert!(next(&facts).blocked().data_lost);
         assert!(next_while_unreachable(&facts, "timeout").blocked().data_lost);
+        assert!(!next(&Facts { etcd: EtcdState::External, ..facts }).blocked().data_lost, "its data remains");
     }
 }
 
