@@ -37,8 +37,10 @@ pub(super) const SCENARIO: Scenario = Scenario {
     run: |world| run(world).boxed(),
 };
 
-/// Time until the cluster is explained. Longer than the delays of all retries.
-const STUCK: Duration = Duration::from_secs(30 * 60);
+/// Time until the cluster is explained. Longer than the delays of all retries, and than the resync period.
+const STUCK: Duration = Duration::from_secs(18 * 60);
+/// Time limit for a cluster to reach a state. A refused login is repeated after up to an hour.
+const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 fn cases() -> impl Iterator<Item = &'static Case> {
     [cluster::CASES, machine::CASES, ipam::CASES, pool::CASES].into_iter().flatten()
@@ -66,13 +68,13 @@ async fn run(mut world: World) -> Result<(), Violation> {
         // No control plane provider replaces the first machine.
         _ => world.user.get(DCS_MACHINE, "m-0").map_or(Ok(()), |machine| Err(machine["status"].to_string())),
     };
-    world.wait_until("advice", STUCK * 2, is_cured).await
+    world.wait_until("advice", TIMEOUT, is_cured).await
 }
 
 /// Adds a machine, and causes the fault.
 async fn cause(story: &Story<'_>, case: &Case) -> Result<(), Violation> {
     let world = story.user.world;
-    let settle = || world.wait_until("converges", STUCK * 2, || dcs::check_machines(&world.user));
+    let settle = || world.wait_until("converges", TIMEOUT, || dcs::check_machines(&world.user));
     match case.when {
         When::Anytime => sleep(story.user.random.between(Duration::ZERO, Duration::from_secs(400))).await,
         When::OthersRun | When::AllRun => settle().await?,
@@ -84,7 +86,7 @@ async fn cause(story: &Story<'_>, case: &Case) -> Result<(), Violation> {
     }
     world.faults.set_suspended(true);
     let inject = || if (case.inject)(story) { Ok(()) } else { Err("nothing can have the fault".to_owned()) };
-    world.wait_until("harness", STUCK * 2, inject).await
+    world.wait_until("harness", TIMEOUT, inject).await
 }
 
 /// Returns the first cause that `why` names, which must be that of the case.
