@@ -17,6 +17,13 @@ pub(super) struct Problem {
     pub(super) message: String,
 }
 
+impl Problem {
+    /// Returns the last VM or volume that the message names.
+    pub(super) fn last_urn(&self) -> &str {
+        self.message.split([' ', ';']).rfind(|word| word.starts_with("urn:")).unwrap_or_default()
+    }
+}
+
 /// The state of the cluster in which a fault begins.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum When {

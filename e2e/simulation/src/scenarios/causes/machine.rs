@@ -305,9 +305,7 @@ pub(super) const CASES: &[Case] = &[
         "DuplicateVM",
         |story| story.break_site(Defect::ClonesTwice),
         |story, problem| {
-            story.site.remove_vm(
-                problem.message.split([' ', ';']).rfind(|word| word.starts_with("urn:")).unwrap_or_default(),
-            );
+            story.site.remove_vm(problem.last_urn());
             Ok(())
         },
     )

@@ -24,7 +24,7 @@ pub(super) const CASES: &[Case] = &[
         "VolumeLost",
         |story| story.site.lose_volume(),
         |story, problem| {
-            let urn = problem.message.split(' ').rfind(|word| word.starts_with("urn:"));
+            let urn = problem.last_urn();
             story
                 .user
                 .edit_object(DCS_POOL, "pool", |pool| pool["metadata"]["annotations"][RECREATE_VOLUMES] = json!(urn))
@@ -152,8 +152,7 @@ const REPLACE_ADDED: Cure = |story, _| story.replace_machine(ADDED);
 
 /// Deletes the last volume that the message names.
 const DELETE_VOLUME: Cure = |story, problem| {
-    let urn = problem.message.split(' ').rfind(|word| word.starts_with("urn:")).unwrap_or_default();
-    story.site.change_volumes(|volumes| volumes.remove(urn));
+    story.site.change_volumes(|volumes| volumes.remove(problem.last_urn()));
     Ok(())
 };
 
