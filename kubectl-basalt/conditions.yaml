@@ -67,7 +67,9 @@
         has served:
           waits: user
           cause: All control plane Machines are deleted, and the data of etcd with them.
-          cure: If you restore the management cluster, restore the Machines too. Otherwise create the Cluster again.
+          cure: >-
+            If you restore the management cluster, restore the Machines too. Otherwise run `kubectl basalt restore CLUSTER
+            --snapshot latest`, or create the Cluster again.
         version skew policy:
           waits: user
           cause: The versions of the workers and of the control plane are too far apart.
@@ -654,6 +656,9 @@ KubeadmControlPlane:
     WaitingForMachineDeletion: {waits: others, cause: The control plane Machines are being deleted.}
   Reconciling:
     Progressing: {waits: others, cause: 'The control plane does not have its desired state yet, so Flux and other tools wait.'}
+  Restoring:
+    InProgress: {waits: time, minutes: 20, cause: An EtcdRestore runs.}
+    Blocked: {waits: user, cause: An EtcdRestore cannot continue., cure: 'Do what the message describes, or delete it.'}
   ScalingUp: *scaling-up
   RollingOut:
     NotRollingOut: All Machines have the desired spec.
@@ -664,6 +669,60 @@ KubeadmControlPlane:
           waits: user
           cause: etcd must be upgraded before Kubernetes.
           cure: Upgrade as the message describes.
+
+EtcdBackup:
+  Ready:
+    Ready: No snapshot is overdue, and old ones are deleted.
+    ClusterUnavailable: &no-cluster
+      waits: user
+      cause: The Cluster does not exist, is paused, or does not answer.
+      cure: Correct spec.clusterName, or see `kubectl basalt why`.
+    InvalidSettings: &invalid-settings {waits: user, cause: The spec or one of its Secrets is wrong., cure: Correct what the message names.}
+    StoreFailed: &store-failed {waits: user, cause: The store refuses a request or does not answer., cure: Check what the message names.}
+    SnapshotFailed: &snapshot-failed
+      waits: user
+      cause: etcd has not delivered a snapshot, or the add-on cannot verify it.
+      cure: Check the members of etcd, and the memory and the scratch space of the add-on.
+    SnapshotUnusable: &snapshot-unusable
+      waits: user
+      cause: A file is missing, damaged, of another cluster or format, or needs another key.
+      cure: Add the key that the message names, or choose another snapshot.
+    EncryptionKeyMissing:
+      waits: user
+      cause: A new machine could not decrypt the Secrets in the newest snapshot.
+      cure: Follow the runbook "Lost encryption key".
+    InternalError: *log
+  ObjectsStored:
+    Stored: The store has the current objects of the cluster.
+    ClusterUnavailable: *no-cluster
+    InvalidSettings: *invalid-settings
+    StoreFailed: *store-failed
+    InternalError: *log
+  BackupCurrent:
+    Current: The newest snapshot is younger than two intervals.
+    Outdated: {waits: others, cause: The newest snapshot is older. The condition Ready has the cause.}
+    NoSnapshot: {waits: others, cause: There is no snapshot. The condition Ready has the cause.}
+
+EtcdRestore:
+  Ready:
+    ConfirmationRequired: {waits: user, cause: The plan is complete., cure: 'Read status.plan, and copy its id to spec.confirm.'}
+    InProgress: {waits: time, cause: The step in the message runs.}
+    Blocked: {waits: user, cause: There is an obstacle., cure: Do what the message describes.}
+    Completed: The cluster serves again.
+    Aborted: The quorum returned before anything was changed.
+  SnapshotReady:
+    Ready: The add-on has completed the step in the message.
+    InProgress: {waits: time, cause: The add-on does what the message describes.}
+    ClusterUnavailable: *no-cluster
+    InvalidSettings: *invalid-settings
+    StoreFailed: *store-failed
+    SnapshotFailed: *snapshot-failed
+    SnapshotUnusable: *snapshot-unusable
+    TransferFailed:
+      waits: user
+      cause: The new Machine has not taken the data.
+      cure: Read its console. If you delete the Machine, another one is created.
+    InternalError: *log
 
 Machine:
   APIServerPodHealthy: &pod
@@ -861,7 +920,9 @@ Cluster:
         members are lost:
           waits: user
           cause: etcd has lost its quorum, because too few control plane VMs run.
-          cure: Start the VMs in DCS. If they are deleted, follow the runbook "Lost etcd quorum". Do not delete Machines.
+          cure: >-
+            Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER --repair`, or with `--snapshot
+            latest` if none is left. Do not delete Machines.
         not established yet: {waits: time, cause: Core Cluster API is connecting to the new workload cluster.}
   WorkersAvailable:
     Available: The workers can be used.

@@ -4,7 +4,6 @@
 
 pub mod api;
 pub mod controlplane;
-pub mod etcd;
 mod external_objects;
 mod webhooks;
 pub mod workload;
@@ -12,6 +11,7 @@ pub mod workload;
 use std::{sync::Arc, time::Duration};
 
 use clap::Parser;
+use etcd::EtcdTimeouts;
 use manager::{
     Manager, ManagerError, ProviderIdentity,
     cli::{self, ManagerArgs},
@@ -19,8 +19,7 @@ use manager::{
 
 use crate::{
     controlplane::Settings,
-    etcd::EtcdTimeouts,
-    workload::{PodConnector, PortForwardConnector},
+    workload::{DirectConnector, MachineConnector, PodConnector, PortForwardConnector},
 };
 
 /// Cluster API control plane provider for kubeadm
@@ -79,15 +78,20 @@ pub async fn run(args: Args) -> Result<(), ManagerError> {
         grace_period: args.remote_conditions_grace_period,
         etcd: EtcdTimeouts { connect: args.etcd_dial_timeout_duration, call: args.etcd_call_timeout_duration },
     };
-    register(&mut manager, settings, Arc::new(PortForwardConnector));
+    register(&mut manager, settings, Arc::new(PortForwardConnector), Arc::new(DirectConnector));
     manager.converts(api::crds::CRDS);
     manager.run().await
 }
 
 /// Registers the controllers and the webhooks of this provider with a manager. `pods` connects to pods of workload
-/// clusters.
-pub fn register(manager: &mut Manager, settings: Settings, pods: Arc<dyn PodConnector>) {
-    let (control_planes, clusters) = controlplane::register(manager, settings, pods);
+/// clusters, and `machines` to their machines.
+pub fn register(
+    manager: &mut Manager,
+    settings: Settings,
+    pods: Arc<dyn PodConnector>,
+    machines: Arc<dyn MachineConnector>,
+) {
+    let (control_planes, clusters) = controlplane::register(manager, settings, pods, machines);
     let webhooks = webhooks::routes(manager, control_planes, clusters);
     manager.webhooks(webhooks);
 }

@@ -4,14 +4,14 @@ metadata:
   name: basalt-providers
 spec:
   namespaceSelector:
-    matchNames: [capi-kubeadm-bootstrap-system, capi-kubeadm-control-plane-system, capdcs-system]
+    matchNames: [capi-kubeadm-bootstrap-system, capi-kubeadm-control-plane-system, capdcs-system, basalt-backup-system]
   selector:
     matchLabels:
       control-plane: controller-manager
     matchExpressions:
     - key: cluster.x-k8s.io/provider
       operator: In
-      values: [bootstrap-kubeadm, control-plane-kubeadm, infrastructure-dcs]
+      values: [bootstrap-kubeadm, control-plane-kubeadm, infrastructure-dcs, addon-backup]
   podMetricsEndpoints:
   - port: metrics
     scheme: https

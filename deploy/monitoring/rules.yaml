@@ -54,6 +54,16 @@ spec:
         description: >-
           Objects of the controller {{ $labels.controller }} in {{ $labels.namespace }} wait for a worker. Check whether
           the DCS site or the API server responds slowly. If not, raise the concurrency of the controller.
+    - alert: EtcdBackupOutdated
+      expr: |-
+        max by (namespace, name, cluster) (time() - etcdbackup_last_snapshot_timestamp_seconds - 2 * etcdbackup_interval_seconds) > 0
+      for: 30m
+      labels:
+        severity: warning
+      annotations:
+        summary: A cluster has had no verified snapshot for two intervals.
+        description: >-
+          The condition Ready of EtcdBackup {{ $labels.namespace }}/{{ $labels.name }} has the cause.
     - alert: DCSSiteCallsFail
       expr: |-
         sum by (site) (rate(dcs_site_calls_total{result=~"unreachable|outcome_unknown|throttled"}[10m]))

@@ -18,10 +18,10 @@ const KINDS: &[(&str, &[&str])] = &[
     ("KubeadmConfig", &["kubeadmconfig", "kubeadmconfigs"]),
 ];
 
-/// Explain why a Cluster API cluster on DCS is not moving.
+/// Explain why a Cluster API cluster on DCS is not moving, and restore it.
 ///
 /// The tool reads the objects of the management cluster, finds the cause among many symptoms, and names who has to act.
-/// It changes nothing. Only `orphans`, and `doctor` with `--sites` or `--network`, read Secrets.
+/// Only `backup` and `restore` change something. Only `orphans`, and `doctor` with `--sites` or `--network`, read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]
@@ -59,6 +59,55 @@ pub enum Command {
     /// get these Secrets, and to execute commands in the Pod of the provider.
     #[command(after_help = "Exit codes: 0 without such objects, 1 if there are any, 2 if something could not be read.")]
     Orphans(Scope),
+    /// Take a snapshot of a cluster's etcd now, and wait until it is verified
+    ///
+    /// The cluster needs an `EtcdBackup`, which names the store and the key.
+    #[command(after_help = "Exit codes: 0 if the snapshot is stored, 1 if it has failed, 2 after other errors.")]
+    Backup {
+        /// Name of the Cluster
+        cluster: String,
+    },
+    /// List the verified snapshots with their age and size
+    #[command(after_help = "Exit codes: 0 if all backups work, 1 if one has a problem, 2 after other errors.")]
+    Backups {
+        /// Name of the Cluster [default: all clusters]
+        cluster: Option<String>,
+        #[command(flatten)]
+        scope: Scope,
+    },
+    /// Restore a cluster's etcd from a snapshot, or repair its lost quorum from a surviving member
+    ///
+    /// The command prints what is going to be deleted and lost, asks, and shows the progress. A restore that was confirmed
+    /// continues without the command; run it again to see its progress, or to add --assume-off or --skip-safety-snapshot.
+    #[command(after_help = "Examples:\n  kubectl basalt restore prod-a --repair\n  \
+                            kubectl basalt restore prod-a --snapshot latest\n\n\
+                            Exit codes: 0 if the cluster serves again, 1 if nothing was changed, 2 after other errors.")]
+    Restore(Restore),
+}
+
+#[derive(Args)]
+pub struct Restore {
+    /// Name of the Cluster
+    pub cluster: String,
+    /// Snapshot to return to, as `backups` lists it, or `latest`. All control plane machines are replaced, and later
+    /// writes are lost
+    #[arg(long, value_name = "NAME", required_unless_present = "repair")]
+    pub snapshot: Option<String>,
+    /// Continue from the members of etcd that still run. No write that has reached one of them is lost
+    #[arg(long, conflicts_with = "snapshot")]
+    pub repair: bool,
+    /// Vouch that the VM of a Machine is powered off and never starts again, although it cannot be deleted
+    #[arg(long, value_name = "MACHINE", value_delimiter = ',')]
+    pub assume_off: Vec<String>,
+    /// Do not take a snapshot of the current data first
+    #[arg(long, conflicts_with = "repair")]
+    pub skip_safety_snapshot: bool,
+    /// Print the plan, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Confirm the plan without asking
+    #[arg(long, conflicts_with = "dry_run")]
+    pub yes: bool,
 }
 
 #[derive(Args)]

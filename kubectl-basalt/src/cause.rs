@@ -220,6 +220,9 @@ impl Explainer<'_> {
                 errors.into_iter().filter(is_cause).map(|error| Finding { machines: waiting.clone(), ..error }),
             );
         }
+        if let Some(restore) = self.restore(view).filter(|_| !is_deleting) {
+            return [found, restore].concat();
+        }
         if let Some(lost) = self.lost_quorum(view).filter(|_| !is_deleting) {
             explained.extend(lost.machines.clone());
             found.push(lost);
@@ -260,6 +263,15 @@ impl Explainer<'_> {
             found.extend(remaining.map(|(object, condition)| self.finding(object, &condition, last_change(object))));
         }
         found
+    }
+
+    /// Reports a restore that runs, and what holds up its new Machine. All else is expected to fail until it ends.
+    fn restore(&self, view: &ClusterView<'_>) -> Option<Vec<Finding>> {
+        let group = view.groups.iter().find(|group| group.is_control_plane)?;
+        let restoring = self.finding(group.owner?, &condition(group.owner?, "Restoring")?, group.last_change());
+        let is_new = |it: &&MachineView<'_>| it.object.annotations().contains_key("cluster.x-k8s.io/skip-remediation");
+        let new = group.machines.iter().filter(is_new).filter_map(|machine| self.machine(machine));
+        Some(new.filter(|finding| finding.state == State::Blocked).chain([restoring]).collect())
     }
 
     /// Reports a cluster that does not answer because half of its etcd members or more have no running VM. The cure for

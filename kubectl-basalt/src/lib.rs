@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod doctor;
 pub mod object;
 pub mod orphans;
+pub mod recovery;
 pub mod registry;
 pub mod report;
 pub mod text;

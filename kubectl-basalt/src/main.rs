@@ -1,10 +1,13 @@
-//! `kubectl basalt`: reads objects of a management cluster and prints why they are not moving. It writes nothing.
+//! `kubectl basalt`: reads objects of a management cluster and prints why they are not moving. Only the commands for
+//! backups and restores write.
 
 #![forbid(unsafe_code)]
 
 mod adapter;
 mod arguments;
+mod backup;
 mod read;
+mod restore;
 mod rights;
 mod sites;
 mod workload;
@@ -54,6 +57,9 @@ async fn run(arguments: &Arguments) -> Result<u8> {
         Command::Why(options) => explain(&connection, options, text::why).await,
         Command::Doctor(options) => doctor(&connection, options).await,
         Command::Orphans(scope) => list_orphans(&connection, scope).await,
+        Command::Backup { cluster } => backup::request(&connection, cluster).await,
+        Command::Backups { cluster, scope } => backup::list(&connection, cluster.as_deref(), scope).await,
+        Command::Restore(options) => restore::run(&connection, options).await,
     }
 }
 
@@ -84,7 +90,7 @@ async fn explain(
 
 async fn doctor(connection: &Target, options: &Doctor) -> Result<u8> {
     let (client, namespace) = (&connection.client, options.scope.namespace(&connection.namespace));
-    let (mut objects, mut unreadable) = read::objects(client, namespace, &read::TEMPLATES).await?;
+    let (mut objects, mut unreadable) = read::objects(client, namespace, &read::DOCTOR).await?;
     let (installed, errors) = read::installation(client).await;
     objects.extend(installed);
     unreadable.extend(errors);

@@ -45,7 +45,8 @@ pub const COMMON: [Kind; 8] = [
 pub const OWNERS: [Kind; 2] =
     [(CORE, "v1beta2", "MachineSet"), ("bootstrap.cluster.x-k8s.io", "v1beta2", "KubeadmConfig")];
 /// Further kinds for `doctor`.
-pub const TEMPLATES: [Kind; 1] = [(INFRASTRUCTURE, "v1beta1", "DCSMachineTemplate")];
+pub const DOCTOR: [Kind; 2] =
+    [(INFRASTRUCTURE, "v1beta1", "DCSMachineTemplate"), (operations::GROUP, "v1alpha1", "EtcdBackup")];
 
 /// A client, and the namespace to read.
 pub struct Target {
@@ -192,6 +193,6 @@ mod tests {
     #[test]
     fn clusters_need_at_most_ten_lists() {
         assert!(COMMON.len() + OWNERS.len() <= 10);
-        assert!(COMMON.len() + TEMPLATES.len() <= 10);
+        assert!(COMMON.len() + DOCTOR.len() <= 10);
     }
 }

@@ -16,6 +16,7 @@ use xtask::{
 
 /// Binaries of this project that an environment runs.
 const BINARIES: &[&str] = &[
+    "basalt-backup",
     "basalt-bootstrap-kubeadm",
     "basalt-controlplane-kubeadm",
     "basalt-dcs-adapter",
@@ -57,11 +58,6 @@ impl Prepared {
         let mut serve = Command::new(self.binaries.join("basalt-dcs-simulator"));
         serve.args(["image", "serve", "--cache"]).arg(&self.images);
         serve
-    }
-
-    /// Returns the directory of the third-party binaries.
-    pub fn toolchain(&self) -> &Path {
-        &self.toolchain
     }
 
     /// Returns the directory of the guest images.

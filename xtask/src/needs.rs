@@ -11,6 +11,10 @@ pub enum Need {
     Lua,
     /// Flux's kustomize-controller.
     Flux,
+    /// age, and the programs of etcd for the add-on.
+    Backup,
+    /// An S3 server, of which Debian has no package.
+    Minio,
     /// The providers of the last release.
     LastRelease,
     /// The images and packages of `cargo xtask release`.
@@ -24,11 +28,13 @@ pub enum Need {
 }
 
 impl Need {
-    /// Returns the program, if a package of the host has it.
+    /// Returns the program, that must be installed on the host.
     pub fn program(self) -> Option<&'static str> {
         match self {
             Self::Jq => Some("jq"),
             Self::Lua => Some("lua5.1"),
+            Self::Backup => Some("age"),
+            Self::Minio => Some("minio"),
             _ => None,
         }
     }

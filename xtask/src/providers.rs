@@ -62,6 +62,21 @@ pub const PROVIDERS: [Provider; 3] = [
     },
 ];
 
+/// The add-on for backups, without which the providers work too.
+pub const BACKUP: Provider = Provider {
+    directory: "backup",
+    kind: "AddonProvider",
+    name: "backup",
+    label: "addon-backup",
+    components: "addon-components.yaml",
+    package: "backup",
+    images: &[("basalt-backup", "manager")],
+    load_balancer_image: None,
+};
+
+/// Everything that a release has a package of.
+pub const RELEASED: [&Provider; 4] = [&PROVIDERS[0], &PROVIDERS[1], &PROVIDERS[2], &BACKUP];
+
 impl Provider {
     /// Returns the version of the provider, that of its crate, with a leading `v`.
     pub fn version(&self) -> Result<String> {

@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 
 use crate::{
     command, paths,
-    providers::{PROVIDERS, Provider},
+    providers::{Provider, RELEASED},
 };
 
 /// Registry in the manifests of this repository. The top-level domain `invalid` cannot be registered.
@@ -41,7 +41,7 @@ pub fn write(output: &Path, providers: &[(&Provider, String)], registry: &str, k
         }
     }
     // Providers of earlier runs remain in the repository.
-    for provider in PROVIDERS.iter().filter(|provider| repository.join(provider.label).is_dir()) {
+    for provider in RELEASED.iter().filter(|provider| repository.join(provider.label).is_dir()) {
         configuration.push_str(&format!(
             "- name: {}\n  type: {}\n  url: {}/{}/latest/{}\n",
             provider.name,

@@ -24,6 +24,7 @@ const ALLOWED: &[&str] = &["there is no", "there are no", "is no such", "is no l
 /// Files that are checked.
 const FILES: &[&str] = &[
     "*.md",
+    "backup",
     "bootstrap-kubeadm",
     "common",
     "controlplane-kubeadm",

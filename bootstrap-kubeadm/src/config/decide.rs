@@ -28,6 +28,8 @@ pub enum Step {
     WaitForControlPlane,
     /// This machine may initialize the control plane.
     Init,
+    /// This machine starts the control plane of an existing cluster on restored data.
+    Restore,
     /// This machine joins the cluster.
     Join {
         /// Whether it joins the control plane instead of the workers.
@@ -70,6 +72,9 @@ pub fn decide(facts: &Facts) -> Step {
     }
     if owner.is_deleting {
         return Step::Deleting;
+    }
+    if facts.restore().is_some() {
+        return Step::Restore;
     }
     // Only a machine that joins has this configuration. After a move, the Cluster shows later than its control plane
     // that this is initialized.
@@ -127,6 +132,15 @@ pub(super) mod tests {
     fn created() -> Value {
         json!({"config": {"status": {"dataSecretName": "m", "initialization": {"dataSecretCreated": true}},
             "spec": {"joinConfiguration": {"discovery": {"bootstrapToken": {"token": TOKEN}}}}}})
+    }
+
+    #[test]
+    fn restores_control_plane_whether_or_not_the_cluster_is_initialized() {
+        let marked = json!({"config": {"metadata": {"annotations": {kubeadm::restore::ANNOTATION: "restore-1"}}}});
+        let serving = json!({"cluster": {"status": {"initialization": {"controlPlaneInitialized": true}}}});
+        assert_eq!(decide(&facts(marked.clone())), Step::Restore);
+        assert_eq!(decide(&all(&[marked.clone(), serving.clone()])), Step::Restore);
+        assert_eq!(decide(&all(&[marked, serving, worker()])), Step::Join { control_plane: false });
     }
 
     fn worker() -> Value {

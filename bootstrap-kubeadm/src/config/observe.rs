@@ -142,6 +142,11 @@ impl Facts {
             || self.cluster.is_control_plane_initialized()
     }
 
+    /// Returns the protocol of the restore whose data the machine waits for.
+    pub fn restore(&self) -> Option<&String> {
+        self.config.annotations().get(kubeadm::restore::ANNOTATION).filter(|_| self.owner.is_control_plane)
+    }
+
     /// Returns the `clusterConfiguration`, or an empty one.
     pub fn cluster_configuration(&self) -> ClusterConfiguration {
         self.config.spec.0.cluster_configuration.clone().unwrap_or_default()

@@ -15,6 +15,7 @@ use kubeadm::{
     },
     config::{self, ClusterFacts, KubeadmApiVersion},
     pki::Purpose,
+    restore,
     template::{self, MissingKey},
     userdata::{self, KubeadmCommand, UserDataInput},
 };
@@ -45,18 +46,19 @@ pub enum Error {
     Pki(#[from] pki::Error),
 }
 
-/// Generates bootstrap data for the machine that initializes the cluster.
+/// Generates bootstrap data for the machine that initializes the cluster, or restores it.
 pub fn init(
     facts: &Facts,
     certificates: &[(Purpose, KeyPair)],
     resolved: &ResolvedReferences,
 ) -> Result<Vec<u8>, Error> {
-    let spec = &facts.config.spec.0;
+    let restoring = facts.restore().map(|protocol| restore::with_receiver(&facts.config.spec.0, protocol));
+    let spec = restoring.as_ref().unwrap_or(&facts.config.spec.0);
     let api = KubeadmApiVersion::for_version(&version(facts)?)?;
     let cluster = facts.cluster_configuration();
     let settings = spec.init_configuration.clone().unwrap_or_default();
     let (documents, init) = config::init(api, &cluster, &settings, &cluster_facts(facts))?;
-    render(facts, certificates, resolved, KubeadmCommand::Init { cluster: documents, init })
+    render(facts, spec, certificates, resolved, KubeadmCommand::Init { cluster: documents, init })
 }
 
 /// Generates bootstrap data for a machine that joins the cluster.
@@ -79,7 +81,7 @@ pub fn join(
     let join = config::join(api, &settings)?;
     // Only control plane machines get private keys. Workers only need the CA hash in their discovery settings.
     let written = if control_plane { certificates } else { &[] };
-    render(facts, written, resolved, KubeadmCommand::Join { join, control_plane })
+    render(facts, &facts.config.spec.0, written, resolved, KubeadmCommand::Join { join, control_plane })
 }
 
 fn taint(settings: &mut JoinConfiguration) {
@@ -92,11 +94,11 @@ fn taint(settings: &mut JoinConfiguration) {
 
 fn render(
     facts: &Facts,
+    spec: &KubeadmConfigSpec,
     certificates: &[(Purpose, KeyPair)],
     resolved: &ResolvedReferences,
     run: KubeadmCommand,
 ) -> Result<Vec<u8>, Error> {
-    let spec = &facts.config.spec.0;
     let cluster = facts.cluster_configuration();
     let certificates =
         certificates.iter().flat_map(|(purpose, pair)| userdata::certificate_files(*purpose, pair, &cluster));

@@ -40,6 +40,12 @@ pub const TOPOLOGY_DRY_RUN: &str = "topology.cluster.x-k8s.io/dry-run";
 pub const CERTIFICATES_EXPIRY: &str = "machine.cluster.x-k8s.io/certificates-expiry";
 /// Annotation on Machines that must be remediated, even if they are healthy.
 pub const REMEDIATE_MACHINE: &str = "cluster.x-k8s.io/remediate-machine";
+/// Annotation on Machines that health checks must not remediate.
+pub const SKIP_REMEDIATION: &str = "cluster.x-k8s.io/skip-remediation";
+/// Annotation on Machines that are deleted without draining their Node.
+pub const EXCLUDE_DRAINING: &str = "machine.cluster.x-k8s.io/exclude-node-draining";
+/// Annotation on Machines that are deleted without waiting for the volumes of their Node.
+pub const EXCLUDE_VOLUME_WAIT: &str = "machine.cluster.x-k8s.io/exclude-wait-for-node-volume-detach";
 /// Prefix of annotations that block the deletion of a Machine before its infrastructure is deleted.
 pub const PRE_TERMINATE_HOOK: &str = "pre-terminate.delete.hook.machine.cluster.x-k8s.io";
 /// Prefix of annotations that block the deletion of a Machine before its Node is drained.

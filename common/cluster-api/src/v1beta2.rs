@@ -377,6 +377,13 @@ pub struct MachineDeletionStatus {
 }
 
 impl Machine {
+    /// Returns the IP addresses that the infrastructure provider reports, internal ones first.
+    pub fn ip_addresses(&self) -> Vec<std::net::IpAddr> {
+        let mut all: Vec<_> = self.status.iter().flat_map(|status| &status.addresses).collect();
+        all.sort_by_key(|address| address.type_ != "InternalIP");
+        all.iter().filter_map(|address| address.address.parse().ok()).collect()
+    }
+
     /// Returns the name of the Node, or `None` until core Cluster API has found it.
     pub fn node_name(&self) -> Option<&str> {
         Some(self.status.as_ref()?.node_ref.as_ref()?.name.as_str())

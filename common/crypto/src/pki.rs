@@ -14,7 +14,7 @@ use rcgen::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
-use x509_parser::{parse_x509_certificate, pem::Pem};
+use x509_parser::{extensions::GeneralName, parse_x509_certificate, pem::Pem};
 use zeroize::Zeroizing;
 
 /// Tolerated clock skew. Certificates are valid from this long before their creation.
@@ -224,13 +224,33 @@ pub fn public_key_hashes(bundle: &str) -> Result<Vec<String>, Error> {
         let block = block.map_err(|error| unreadable("the CA bundle", error))?;
         let (_, certificate) = parse_x509_certificate(&block.contents)
             .map_err(|error| unreadable("a certificate of the CA bundle", error))?;
-        let hash = digest::digest(&digest::SHA256, certificate.public_key().raw);
-        pins.push(format!("sha256:{}", hex::encode(hash)));
+        pins.push(format!("sha256:{}", sha256(certificate.public_key().raw)));
     }
     if pins.is_empty() {
         return Err(unreadable("the CA bundle", "it contains no certificate"));
     }
     Ok(pins)
+}
+
+/// Returns the SHA-256 of some bytes in hexadecimal.
+pub fn sha256(bytes: &[u8]) -> String {
+    hex::encode(digest::digest(&digest::SHA256, bytes))
+}
+
+/// Returns the common name and the IP addresses of a certificate in DER.
+pub fn identity(certificate: &[u8]) -> Result<(String, Vec<IpAddr>), Error> {
+    let (_, parsed) = parse_x509_certificate(certificate).map_err(|error| unreadable("the certificate", error))?;
+    let name = parsed.subject().iter_common_name().find_map(|name| name.as_str().ok());
+    let name = name.ok_or_else(|| unreadable("the certificate", "it has no common name"))?;
+    let names = parsed.subject_alternative_name().ok().flatten();
+    let addresses = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+        GeneralName::IPAddress(bytes) => <[u8; 4]>::try_from(*bytes)
+            .map(IpAddr::from)
+            .or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from))
+            .ok(),
+        _ => None,
+    });
+    Ok((name.to_owned(), addresses.collect()))
 }
 
 /// Returns the expiration time of the first certificate in a PEM text.

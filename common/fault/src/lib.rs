@@ -69,6 +69,25 @@ pub async fn around<F: Future>(effect: &'static str, work: F) -> F::Output {
     outcome
 }
 
+/// Returns the names of the effects in the source files below a directory, sorted. Tests compare them with the lists.
+pub fn effects_in(folder: &Path) -> std::io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            names.extend(effects_in(&path)?);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(path)?;
+            names.extend(
+                text.split("fault::around(").skip(1).filter_map(|call| Some(call.split('"').nth(1)?.to_owned())),
+            );
+        }
+    }
+    names.sort();
+    names.dedup();
+    Ok(names)
+}
+
 async fn reach(effect: &'static str, moment: CrashPosition) {
     match HOOK.try_with(Arc::clone) {
         Ok(hook) => hook.reach(effect, moment).await,

@@ -5,6 +5,7 @@ pub mod api;
 pub mod config;
 pub mod kubeconfig;
 pub mod pki;
+pub mod restore;
 pub mod template;
 pub mod token;
 pub mod userdata;

@@ -256,18 +256,22 @@ impl WorkloadClusters {
 
     async fn create_client(&self, secret: &str, kubeconfig: &[u8]) -> Result<WorkloadClient, Unreachable> {
         let bad = |reason: String| Unreachable::BadKubeconfig { secret: secret.to_owned(), reason };
-        let text = std::str::from_utf8(kubeconfig).map_err(|error| bad(error.to_string()))?;
-        let parsed = Kubeconfig::from_yaml(text).map_err(|_| bad("`value` is not a kubeconfig".to_owned()))?;
-        if let Some(field) = external_reference(&parsed) {
-            return Err(bad(format!("`{field}` is not allowed: credentials must be in the kubeconfig itself")));
-        }
-        let options = KubeConfigOptions::default();
-        let config = Config::from_custom_kubeconfig(parsed, &options).await.map_err(|error| bad(error.to_string()))?;
+        let config = config(kubeconfig).await.map_err(bad)?;
         let clients = (self.client_factory)(config).map_err(|error| bad(error.to_string()))?;
         let client = WorkloadClient { clients };
         client.probe().await?;
         Ok(client)
     }
+}
+
+/// Parses the kubeconfig in a Secret. The error does not contain its content.
+pub async fn config(kubeconfig: &[u8]) -> Result<Config, String> {
+    let text = std::str::from_utf8(kubeconfig).map_err(|error| error.to_string())?;
+    let parsed = Kubeconfig::from_yaml(text).map_err(|_| "`value` is not a kubeconfig")?;
+    if let Some(field) = external_reference(&parsed) {
+        return Err(format!("`{field}` is not allowed: credentials must be in the kubeconfig itself"));
+    }
+    Config::from_custom_kubeconfig(parsed, &KubeConfigOptions::default()).await.map_err(|error| error.to_string())
 }
 
 enum Connection {

@@ -1,9 +1,11 @@
 resources:
 - bases/controlplane.cluster.x-k8s.io_kubeadmcontrolplanes.yaml
 - bases/controlplane.cluster.x-k8s.io_kubeadmcontrolplanetemplates.yaml
+- bases/operations.cluster.x-k8s.io_etcdrestores.yaml
 patches:
 - target:
     kind: CustomResourceDefinition
+    name: kubeadm.*
   patch: |-
     apiVersion: apiextensions.k8s.io/v1
     kind: CustomResourceDefinition

@@ -117,6 +117,20 @@ rules:
   - machines/status
   verbs:
   - patch
+- apiGroups:
+  - operations.cluster.x-k8s.io
+  resources:
+  - etcdrestores
+  verbs:
+  - list
+  - patch
+  - watch
+- apiGroups:
+  - operations.cluster.x-k8s.io
+  resources:
+  - etcdrestores/status
+  verbs:
+  - patch
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

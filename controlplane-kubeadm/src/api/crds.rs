@@ -13,7 +13,8 @@ const NAMESPACE: &str = "capi-kubeadm-control-plane-system";
 const SERVICE: &str = "capi-kubeadm-control-plane-webhook-service";
 const CONTRACTS: &[(&str, &str)] = &[("v1beta1", "v1beta1"), ("v1beta2", "v1beta2")];
 
-/// Returns the CRDs of `KubeadmControlPlane` and `KubeadmControlPlaneTemplate` with both API versions.
+/// Returns the CRDs of `KubeadmControlPlane` and `KubeadmControlPlaneTemplate` with both API versions, and that
+/// of `EtcdRestore`.
 pub fn definitions() -> Vec<Value> {
     let control_plane = Definition::new(&KubeadmControlPlane::crd())
         .contracts(CONTRACTS)
@@ -41,7 +42,7 @@ pub fn definitions() -> Vec<Value> {
             v1beta1::relax(&mut template["properties"]["metadata"]);
             remove(template, "minProperties");
         });
-    vec![control_plane.into_value(), template.into_value()]
+    vec![control_plane.into_value(), template.into_value(), operations::EtcdRestore::definition()]
 }
 
 const TEMPLATE_SPEC: &[&str] = &["properties", "spec", "properties", "template", "properties", "spec", "properties"];
@@ -241,7 +242,7 @@ fn columns() -> Value {
     ])
 }
 
-/// Names of the CRDs.
+/// Names of the CRDs that have several versions.
 pub const CRDS: &[&str] = &[
     "kubeadmcontrolplanes.controlplane.cluster.x-k8s.io",
     "kubeadmcontrolplanetemplates.controlplane.cluster.x-k8s.io",
@@ -273,6 +274,8 @@ pub fn roles() -> Vec<Value> {
         rule(&["cluster.x-k8s.io"], &["machinepools"], &["list"]),
         rule(&["cluster.x-k8s.io"], &["machines"], &["create", "delete", "get", "list", "patch", "watch"]),
         rule(&["cluster.x-k8s.io"], &["machines/status"], &["patch"]),
+        rule(&[operations::GROUP], &["etcdrestores"], &["list", "patch", "watch"]),
+        rule(&[operations::GROUP], &["etcdrestores/status"], &["patch"]),
     ];
     let label = BTreeMap::from([("kubeadm.controlplane.cluster.x-k8s.io/aggregate-to-manager", "true")]);
     let infrastructure =

@@ -5,6 +5,8 @@ pub const API_VERSION: &str = "controlplane.cluster.x-k8s.io/v1beta2";
 
 /// Finalizer of a KubeadmControlPlane.
 pub const FINALIZER: &str = "kubeadm.controlplane.cluster.x-k8s.io";
+/// Finalizer of an `EtcdRestore` that runs.
+pub const RESTORE_FINALIZER: &str = "restore.controlplane.cluster.x-k8s.io";
 /// Field manager of specs, and of metadata that no other controller writes.
 pub const FIELD_MANAGER: &str = "capi-kubeadmcontrolplane";
 /// Field manager of labels and annotations on bootstrap and infrastructure objects.
@@ -53,6 +55,8 @@ pub mod condition {
     pub const SCALING_DOWN: &str = "ScalingDown";
     /// Only present while the control plane is not available, complete and up to date. GitOps tools wait for that.
     pub const RECONCILING: &str = "Reconciling";
+    /// Only present while an `EtcdRestore` runs. Machines are neither rolled out, scaled nor remediated.
+    pub const RESTORING: &str = "Restoring";
     /// Unhealthy Machines are being replaced.
     pub const REMEDIATING: &str = "Remediating";
 }

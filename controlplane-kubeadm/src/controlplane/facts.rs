@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use cluster_api::conditions;
+use etcd::Minor;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     api::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
-    etcd::Minor,
     workload::EtcdState,
 };
 

@@ -9,7 +9,9 @@ mod health;
 mod objects;
 mod observe;
 mod requeue;
+mod restore;
 mod status;
+mod unattended;
 mod watches;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -20,6 +22,7 @@ use cluster_api::{
     owner, paused,
     v1beta2::{Cluster, GROUP},
 };
+use etcd::EtcdTimeouts;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use manager::{
@@ -42,9 +45,8 @@ use self::{
 };
 use crate::{
     api::{names::FINALIZER, v1beta2::KubeadmControlPlane},
-    etcd::EtcdTimeouts,
     external_objects::ExternalObjects,
-    workload::WorkloadWatcher,
+    workload::{MachineConnector, WorkloadWatcher},
 };
 
 /// Settings from command line flags.
@@ -66,6 +68,7 @@ struct ControlPlaneReconciler {
     external_objects: Arc<ExternalObjects>,
     secrets: ClusterSecrets,
     workload: WorkloadClusters,
+    machine_connector: Arc<dyn MachineConnector>,
     watcher: WorkloadWatcher,
     clock: Arc<dyn Clock>,
     random: Arc<dyn Random>,
@@ -86,6 +89,8 @@ struct RetainedState {
     add_ons: Option<(Duration, String)>,
     /// Since when status details have been waiting to be written.
     delayed_since: Option<Duration>,
+    /// Since when only the kubelet of a Machine has answered the probes of a restore, by name.
+    without_etcd: HashMap<String, Timestamp>,
 }
 
 impl ControlPlaneReconciler {
@@ -161,13 +166,20 @@ impl ControlPlaneReconciler {
             return Ok(Outcome::AwaitChange);
         }
         kubeconfig?;
-        self.actor.sync_machines(observed).await?;
+        // A restore changes the Machines that it deletes.
+        if !observed.restores.iter().any(|restore| restore.is_running()) {
+            self.actor.sync_machines(observed).await?;
+        }
         let inspection = self.inspect_workload(key, observed).await?;
         let readiness = ClusterReadiness {
             initialized: inspection.initialized,
             certificates_available: report.certificates.status == Status::True,
         };
         report.add_inspection(observed, &inspection, readiness, self.random.below(u64::MAX));
+        let restores = self.reconcile_restores(key, observed, &inspection, report).await?;
+        if report.restoring.is_some() {
+            return Ok(Outcome::AwaitChange.requeue_within(restores));
+        }
         let decision = match (&inspection.workload, inspection.initialized) {
             (Err(reason), true) => decide::next_while_unreachable(&report.facts, reason),
             _ => decide::next(&report.facts),
@@ -188,7 +200,7 @@ impl ControlPlaneReconciler {
                 report.owner_remediated.insert(record.machine.clone(), Some(failed));
             }
         }
-        Ok(self.limit_requeue_delay(key, observed, &inspection, report, performed?))
+        Ok(self.limit_requeue_delay(key, observed, &inspection, report, performed?).requeue_within(restores))
     }
 
     /// Deletes the Machines of a control plane that is being deleted.

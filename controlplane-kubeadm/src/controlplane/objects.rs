@@ -23,7 +23,7 @@ const LABEL_LIMIT: usize = 63;
 /// Feature gate that makes a kubelet use the API server of its own Machine; enabled by default from 1.36 on.
 pub const LOCAL_MODE_GATE: &str = "ControlPlaneKubeletLocalMode";
 /// Core Cluster API's default, in seconds. Setting it explicitly keeps the field from switching between two values.
-const NODE_DELETION_TIMEOUT: i32 = 10;
+pub const NODE_DELETION_TIMEOUT: i32 = 10;
 
 /// Returns the Machine to create.
 pub fn new_machine(

@@ -3,6 +3,8 @@
 
 mod add_ons;
 mod kubeadm_config;
+mod machines;
+mod nodes;
 mod pods;
 mod read;
 mod watcher;
@@ -14,11 +16,13 @@ use manager::{ErrorCategory, ReconcileError};
 
 pub use add_ons::{AddOns, upgrade_add_ons};
 pub use kubeadm_config::{DesiredKubeadmConfig, ensure_rbac, write_kubeadm_config};
+pub use machines::{Answer, DirectConnector, MachineConnector};
+pub use nodes::delete_nodes_without_machine;
 pub use pods::{EtcdConnection, PodConnector, PortForwardConnector};
 pub use read::{EtcdAccess, is_initialized, read};
 pub use watcher::WorkloadWatcher;
 
-use crate::etcd::EtcdClusterView;
+use etcd::EtcdClusterView;
 
 /// Namespace of the control plane's pods and configuration.
 pub const KUBE_SYSTEM: &str = "kube-system";
@@ -111,10 +115,10 @@ pub enum Error {
     Timeout,
     /// A request to etcd failed.
     #[error(transparent)]
-    Etcd(#[from] crate::etcd::Error),
+    Etcd(#[from] etcd::Error),
     /// The certificates for etcd cannot be used.
     #[error(transparent)]
-    Tls(#[from] crate::etcd::TlsError),
+    Tls(#[from] etcd::TlsError),
     /// An object in the workload cluster has unexpected content.
     #[error("{0}")]
     Content(String),

@@ -8,10 +8,8 @@ use jiff::Timestamp;
 use manager::workload::{PortForward, WorkloadClient};
 
 use super::{Error, KUBE_SYSTEM};
-use crate::etcd::{self, ConnectOptions, EtcdClient, EtcdClusterView};
+use etcd::{ConnectOptions, EtcdClient, EtcdClusterView};
 
-/// Client port of etcd.
-const ETCD_PORT: u16 = 2379;
 /// Timeout for reading a serving certificate.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -58,7 +56,7 @@ impl PodConnector for PortForwardConnector {
         options: &'a ConnectOptions,
     ) -> BoxFuture<'a, Result<Box<dyn EtcdConnection>, Error>> {
         Box::pin(async move {
-            let mut forward = client.port_forward(KUBE_SYSTEM, &format!("etcd-{node}"), ETCD_PORT).await?;
+            let mut forward = client.port_forward(KUBE_SYSTEM, &format!("etcd-{node}"), etcd::CLIENT_PORT).await?;
             let stream = forward.take_stream().ok_or_else(no_stream)?;
             let client = match EtcdClient::connect(stream, options, node).await {
                 Ok(client) => client,

@@ -8,7 +8,7 @@ use kube::{Api, ResourceExt, api::ListParams};
 use manager::workload::WorkloadClient;
 
 use super::{Error, EtcdState, KUBE_SYSTEM, NODE_ROLE, NodeIdentity, PodConnector, WorkloadState};
-use crate::etcd::{ConnectOptions, EtcdClusterView, EtcdMember, Minor};
+use etcd::{ConnectOptions, EtcdClusterView, EtcdMember, Minor};
 
 /// Name of the `ConfigMap` with kubeadm's configuration.
 const KUBEADM_CONFIG: &str = "kubeadm-config";
@@ -33,7 +33,7 @@ pub async fn is_initialized(client: &WorkloadClient) -> Result<bool, Error> {
     with_timeout(async { Ok(maps.get_opt(KUBEADM_CONFIG).await?.is_some()) }).await
 }
 
-async fn with_timeout<T>(read: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+pub(super) async fn with_timeout<T>(read: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     tokio::time::timeout(READ_TIMEOUT, read).await.unwrap_or(Err(Error::Timeout))
 }
 

@@ -25,6 +25,7 @@ static KINDS: LazyLock<Vec<(String, Value, Value)>> = LazyLock::new(|| {
     let kind = |definition: &Value| definition["spec"]["names"]["kind"].as_str().unwrap().to_owned();
     controlplane_kubeadm::api::crds::definitions()
         .iter()
+        .filter(|definition| kind(definition).starts_with("Kubeadm"))
         .map(|definition| (kind(definition), schema(definition, 0), schema(definition, 1)))
         .collect()
 });

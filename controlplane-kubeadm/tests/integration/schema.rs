@@ -8,6 +8,11 @@ use serde_json::{Value, json};
 /// Intended differences, each with its reason.
 const ALLOWED: &[Allowed] = &[];
 
+/// Returns the CRDs of the kinds that upstream has too.
+fn definitions() -> impl Iterator<Item = Value> {
+    controlplane_kubeadm::api::crds::definitions().into_iter().filter(|it| it["spec"]["group"] != operations::GROUP)
+}
+
 /// Returns upstream's CRD of a kind, from the module that `e2e/toolchain/cluster-api/go.mod` pins.
 fn upstream(plural: &str) -> Value {
     let module = xtask::toolchain::source_of("cluster-api")
@@ -21,7 +26,7 @@ fn upstream(plural: &str) -> Value {
 #[test]
 fn matches_the_schemas_of_upstream() {
     let mut found = Vec::new();
-    for definition in controlplane_kubeadm::api::crds::definitions() {
+    for definition in definitions() {
         let upstream_definition = upstream(definition["spec"]["names"]["plural"].as_str().unwrap());
         assert_eq!(upstream_definition["spec"]["versions"].as_array().unwrap().len(), 2, "v1beta1 and v1beta2");
         found.extend(differences(&definition, &upstream_definition));
@@ -34,7 +39,7 @@ fn matches_the_schemas_of_upstream() {
 /// Upstream adds labels and conversion with Kustomize patches, so they are not part of its generated CRDs.
 #[test]
 fn sets_contract_labels_and_the_conversion_webhook() {
-    for definition in controlplane_kubeadm::api::crds::definitions() {
+    for definition in definitions() {
         let labels = json!({
             "cluster.x-k8s.io/v1beta1": "v1beta1", "cluster.x-k8s.io/v1beta2": "v1beta2",
             "clusterctl.cluster.x-k8s.io": "",

@@ -10,7 +10,7 @@ use tokio::process::Command;
 use xtask::{
     command as commands,
     fleet::Managers,
-    providers::PROVIDERS,
+    providers::{PROVIDERS, RELEASED},
     repository::{self, DEFAULT_REGISTRY},
     toolchain,
 };
@@ -43,7 +43,7 @@ impl Clusterctl {
     /// Writes the releases.
     pub fn create(toolchain: &Path, dir: PathBuf) -> Result<Self> {
         let kubectl = toolchain.join("kubectl");
-        let providers = PROVIDERS.iter().map(|provider| Ok((provider, provider.version()?)));
+        let providers = RELEASED.into_iter().map(|provider| Ok((provider, provider.version()?)));
         let providers: Vec<_> = providers.collect::<Result<_>>()?;
         repository::write(&dir, &providers, DEFAULT_REGISTRY, &kubectl)?;
         let (source, upstream) = (toolchain::source_of("cluster-api")?, toolchain::version_of("cluster-api")?);

@@ -24,7 +24,7 @@ impl CrashPoint {
         let effects = bootstrap_kubeadm::config::EFFECTS.iter().copied();
         let effects = effects.chain(controlplane_kubeadm::controlplane::EFFECTS.iter().copied());
         let effects = effects.chain(dcs_controller::effects()).chain(dcs_adapter::fault::EFFECTS.iter().copied());
-        Self::of(effects).collect()
+        Self::of(effects.chain(backup::controllers::EFFECTS.iter().copied())).collect()
     }
 
     /// Returns the crash points of these effects.

@@ -27,7 +27,7 @@ use crate::{
     management::Management,
     network::{Guests, Network},
     process::Process,
-    providers::{ALL, BOOTSTRAP, CONTROL_PLANE, CORE, DCS, Installed, Launcher, Provider},
+    providers::{ALL, BACKUP, BOOTSTRAP, CONTROL_PLANE, CORE, DCS, Installed, Launcher, Provider},
     run_folder::RunFolder,
     site::{self, Site},
 };
@@ -151,14 +151,37 @@ impl Environment {
             adapter,
             managers: Vec::new(),
         };
-        for provider in ALL {
-            let installed = environment.launcher().manager(provider, environment.arguments(provider, setup)).await?;
-            let process = installed.start()?;
-            environment.managers.push((installed, process));
-        }
-        environment.wait_ready().await?;
+        environment.add_managers(&ALL, setup).await?;
         stage.done("core, bootstrap-kubeadm, controlplane-kubeadm, dcs-controller");
         Ok(environment)
+    }
+
+    /// Starts the managers of providers that were just installed.
+    pub async fn add_managers(&mut self, providers: &[Provider], setup: &Setup) -> Result<()> {
+        for &provider in providers {
+            let installed = self.launcher().manager(provider, self.arguments(provider, setup)).await?;
+            let process = installed.start()?;
+            self.managers.push((installed, process));
+        }
+        self.wait_ready().await
+    }
+
+    /// Whether the manager of a provider was started.
+    pub fn has_manager(&self, provider: Provider) -> bool {
+        self.managers.iter().any(|(installed, _)| installed.provider() == provider)
+    }
+
+    /// Replaces the management cluster by an empty one with the providers. The site continues.
+    pub async fn lose_management_cluster(&mut self) -> Result<()> {
+        for (_, mut process) in self.managers.drain(..) {
+            process.kill().await;
+        }
+        self.adapter.stop().await;
+        self.management.erase().await?;
+        self.management = Management::start(&self.toolchain, &self.dir, &self.logs, &self.network).await?;
+        self.adapter = self.site.start_adapter(&self.inputs, &self.dir, &self.crash_points)?;
+        self.clusterctl.init(&self.management, Managers::Basalt).await?;
+        self.add_managers(&ALL, &Setup::default()).await
     }
 
     /// Starts another management cluster for the same site.
@@ -188,6 +211,9 @@ impl Environment {
         let socket = format!("--adapter-socket={}", site::adapter_socket(&self.dir).display());
         if provider == DCS {
             vec![socket]
+        } else if provider == BACKUP {
+            let folders = [("scratch", "scratch"), ("store", "store"), ("etcd", "etcd-releases")];
+            folders.map(|(flag, folder)| format!("--{flag}-dir={}", self.dir.join(folder).display())).into()
         } else if provider == CORE {
             setup.core_arguments.clone()
         } else {

@@ -120,9 +120,10 @@ async fn check_secrets(
 /// Returns the passwords, private keys and bootstrap tokens in the value of a Secret.
 fn secrets_of(key: &str, value: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    if key == "authKey" {
+    if ["authKey", "AWS_SECRET_ACCESS_KEY"].contains(&key) {
         found.insert(value.to_owned());
     }
+    found.extend(value.lines().filter(|line| line.starts_with("AGE-SECRET-KEY-")).map(str::to_owned));
     let mut lines = value.lines();
     while let Some(line) = lines.next() {
         if line.contains("PRIVATE KEY-----") && line.contains("BEGIN") {

@@ -34,7 +34,7 @@ static LOCKS: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
 const PORTS: Range<u16> = 15_000..30_000;
 /// Ports of the site: REST, uploads, control API.
 const SITE_PORTS: u16 = 3;
-const MANAGERS: u16 = 4;
+const MANAGERS: u16 = 5;
 
 /// Ports of a manager: webhooks, health, diagnostics.
 pub const PORTS_PER_MANAGER: u16 = 3;

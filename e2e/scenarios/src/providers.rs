@@ -43,13 +43,16 @@ pub const CONTROL_PLANE: Provider = Provider {
 /// The DCS infrastructure provider.
 pub const DCS: Provider = Provider { name: "dcs-controller", account: ("capdcs-system", "capdcs-manager") };
 
+/// The add-on for backups. Only the scenarios that use it install it.
+pub const BACKUP: Provider = Provider { name: "backup", account: ("basalt-backup-system", "basalt-backup-manager") };
+
 /// All providers. Their order determines the ports of the managers.
 pub const ALL: [Provider; 4] = [CORE, BOOTSTRAP, CONTROL_PLANE, DCS];
 
 /// Returns the webhook port of the manager in a namespace. Those for health and diagnostics follow.
 pub fn webhook_port(namespace: Option<&str>, first_port: u16) -> Result<u16> {
     let ports = (first_port..).step_by(usize::from(PORTS_PER_MANAGER));
-    let found = ALL.iter().zip(ports).find(|(provider, _)| Some(provider.account.0) == namespace);
+    let found = ALL.iter().chain([&BACKUP]).zip(ports).find(|(provider, _)| Some(provider.account.0) == namespace);
     found.map(|(_, port)| port).with_context(|| format!("no provider has the namespace {namespace:?}"))
 }
 

@@ -35,6 +35,7 @@ pub const CLUSTER: Kind = kind(CORE, "v1beta2", "Cluster", "clusters");
 pub const MACHINE: Kind = kind(CORE, "v1beta2", "Machine", "machines");
 pub const KUBEADM_CONFIG: Kind = kind(BOOTSTRAP, "v1beta2", "KubeadmConfig", "kubeadmconfigs");
 pub const KUBEADM_CONTROL_PLANE: Kind = kind(CONTROL_PLANE, "v1beta2", "KubeadmControlPlane", "kubeadmcontrolplanes");
+pub const RESTORE: Kind = kind(operations::GROUP, "v1alpha1", "EtcdRestore", "etcdrestores");
 pub const DCS_CLUSTER: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSCluster", "dcsclusters");
 pub const DCS_MACHINE: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSMachine", "dcsmachines");
 pub const DCS_POOL: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSIpHostnamePool", "dcsiphostnamepools");

@@ -10,6 +10,7 @@ use super::{Found, Level, listed, name};
 use crate::{
     cluster::ClusterView,
     object::{ObjectReference, Objects, condition, created, is_true, kind, number, text},
+    recovery,
 };
 
 /// Version that core Cluster API 1.16 stops serving.
@@ -119,11 +120,20 @@ pub(super) fn certificates(view: &ClusterView<'_>, now: Timestamp) -> Option<(Le
     })
 }
 
-/// Checks that the last backup is recent, and has all machines.
-pub(super) fn backup(view: &ClusterView<'_>, now: Timestamp) -> Option<(Level, String)> {
+/// Checks that the last backup is recent, and has all machines. Without an `EtcdBackup`, an annotation is believed.
+pub(super) fn backup(view: &ClusterView<'_>, backups: &[&DynamicObject], now: Timestamp) -> Option<(Level, String)> {
     let warn = |message: String| Some((Level::Warning, message));
+    let is_its = |backup: &&&DynamicObject| {
+        backup.namespace() == view.object.namespace() && text(backup, "/spec/clusterName") == view.object.name_any()
+    };
+    if let Some(backup) = backups.iter().filter(is_its).min_by_key(|backup| created(backup)) {
+        return match (*backup).clone().try_parse() {
+            Ok(backup) => Some(recovery::problems(&backup, now).join("; ")).filter(|it| !it.is_empty()).and_then(warn),
+            Err(error) => warn(format!("its EtcdBackup cannot be read: {error}")),
+        };
+    }
     let Some(recorded) = view.object.annotations().get(LAST_BACKUP) else {
-        return warn(format!("has no backup according to the annotation {LAST_BACKUP}"));
+        return warn(format!("has no EtcdBackup, and no backup according to the annotation {LAST_BACKUP}"));
     };
     let Ok(time) = recorded.trim().parse::<Timestamp>() else {
         return warn(format!("annotation {LAST_BACKUP} must be a time such as 2027-01-31T03:00:00Z"));

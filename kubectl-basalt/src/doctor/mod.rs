@@ -219,10 +219,15 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
         Some(_) => (each("etcd-port", &|view| etcd::port(members(view)?)), "spec or member"),
         None => (Outcome::of("etcd-port", skip("use --network to check the running members of etcd")), "spec"),
     };
-    let backup = if views.iter().any(|view| view.object.annotations().contains_key(clusters::LAST_BACKUP)) {
-        each("backup", &|view| clusters::backup(view, facts.now))
+    let backups: Vec<_> = objects.of_kind("EtcdBackup").collect();
+    let is_annotated = views.iter().any(|view| view.object.annotations().contains_key(clusters::LAST_BACKUP));
+    let backup = if is_annotated || !backups.is_empty() {
+        each("backup", &|view| clusters::backup(view, &backups, facts.now))
     } else {
-        Outcome::of("backup", skip(&format!("no Cluster has the annotation {}", clusters::LAST_BACKUP)))
+        Outcome::of(
+            "backup",
+            skip(&format!("no Cluster has an EtcdBackup or the annotation {}", clusters::LAST_BACKUP)),
+        )
     };
     let secrets = facts.missing_secrets.as_deref().map(clusters::secrets);
     vec![
@@ -254,7 +259,9 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
         each("certificates", &|view| clusters::certificates(view, facts.now))
             .needs(&["clusters", "machines"])
             .otherwise("no certificate of a control plane expires within 30 days"),
-        backup.needs(&["clusters", "machines"]).otherwise("all clusters have a recent backup with all their machines"),
+        backup
+            .needs(&["clusters", "machines", "etcdbackups"])
+            .otherwise("all clusters have a recent backup with all their machines"),
         Outcome::of("secrets", secrets.unwrap_or_else(|| skip("use --secrets to check that Secrets exist")))
             .needs(&["clusters", "dcsclusters", CONTROL_PLANES])
             .otherwise("all Secrets exist"),

@@ -10,6 +10,8 @@ use kubectl_basalt::registry::{Meaning, Registry};
 
 /// Sources that set conditions, and the kinds that have them.
 const SOURCES: &[(&str, &[&str])] = &[
+    ("backup/src/controllers/restores.rs", &["EtcdRestore"]),
+    ("backup/src/controllers/snapshots.rs", &["EtcdBackup"]),
     ("bootstrap-kubeadm/src/config", &["KubeadmConfig"]),
     ("common/cluster-api/src/paused.rs", &["*"]),
     ("controlplane-kubeadm/src/controlplane", &["KubeadmControlPlane", "Machine"]),
@@ -46,6 +48,7 @@ const OTHER_NAMES: &[&str] = &[
     "InitLockUnreadable",
     "KeepingDisks",
     "KeepingRule",
+    "Kubernetes",
     "KubeadmConfig",
     "KubeadmControlPlane",
     "LoggingIn",

@@ -28,11 +28,16 @@ fn main() -> Result<(), Box<dyn Error>> {
             controlplane_kubeadm::api::crds::definitions(),
         ),
         ("infrastructure-dcs.md", "the DCS provider", dcs_controller::api::crd::definitions()),
+        ("backup.md", "the add-on for backups", backup::manifests::definitions()),
     ] {
         pages.insert(file, fields.page(file, provider, &definitions));
     }
-    let managers =
-        [bootstrap_kubeadm::Args::command(), controlplane_kubeadm::Args::command(), dcs_controller::Args::command()];
+    let managers = [
+        bootstrap_kubeadm::Args::command(),
+        controlplane_kubeadm::Args::command(),
+        dcs_controller::Args::command(),
+        backup::Args::command(),
+    ];
     let others = [dcs_adapter::cli::Cli::command(), kubectl_basalt_arguments::Arguments::command()];
     pages.insert("flags.md", flags::page(&managers, &others));
     pages.insert("metrics.md", metrics::page());

@@ -21,6 +21,7 @@ pub fn page() -> String {
             manager::metrics::Metrics::samples(),
         ),
         ("DCS provider", "", dcs_controller::metrics::samples()),
+        ("Backups", "", backup::metrics::samples()),
         (
             "DCS sites",
             "The DCS provider also serves the metrics of its adapter.",

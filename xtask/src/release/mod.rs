@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use xtask::{
     paths,
     progress::Progress,
-    providers::PROVIDERS,
+    providers::{BACKUP, RELEASED},
     repository::{self, DEFAULT_REGISTRY},
     toolchain,
 };
@@ -31,7 +31,7 @@ const PLUGIN: &str = "kubectl-basalt";
 #[derive(Args)]
 pub struct Options {
     /// Providers to release [default: all]
-    #[arg(value_name = "PROVIDER", value_parser = PROVIDERS.each_ref().map(|provider| provider.directory))]
+    #[arg(value_name = "PROVIDER", value_parser = RELEASED.map(|provider| provider.directory))]
     providers: Vec<String>,
     /// Registry and path of the images in the manifests, such as registry.example.com/basalt
     #[arg(long, default_value = DEFAULT_REGISTRY)]
@@ -70,7 +70,7 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
         if options.manifests_only { Vec::new() } else { binaries::architectures(&options.architectures)? };
     fs::create_dir_all(&output)
         .with_context(|| format!("cannot create {}; set --output to another directory", output.display()))?;
-    let selected = PROVIDERS.iter().filter(|provider| {
+    let selected = RELEASED.into_iter().filter(|provider| {
         options.providers.is_empty() || options.providers.iter().any(|name| name == provider.directory)
     });
     let selected: Vec<_> = selected.map(|provider| Ok((provider, provider.version()?))).collect::<Result<_>>()?;
@@ -90,8 +90,11 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
         let names = images().map(|((name, _), _)| *name).chain([PLUGIN]);
         let binaries = binaries::build(names, &architectures, progress)?;
         for (architecture, directory) in &binaries {
-            let file = format!("{PLUGIN}-linux-{}", architecture.go_name());
-            fs::copy(directory.join(PLUGIN), output.join(file))?;
+            // `basalt-backup export` runs where no management cluster is left.
+            let backup = selected.iter().any(|(provider, _)| **provider == BACKUP).then_some(BACKUP.images[0].0);
+            for program in iter::once(PLUGIN).chain(backup) {
+                fs::copy(directory.join(program), output.join(format!("{program}-linux-{}", architecture.go_name())))?;
+            }
         }
         for ((name, path), version) in images() {
             write_image(&output, (name, version), path, &certificates, &binaries, progress)?;
@@ -125,9 +128,21 @@ fn write_image(
     binaries: &[(Architecture, PathBuf)],
     progress: &Progress,
 ) -> Result<()> {
-    let images = binaries.iter().map(|(architecture, directory)| Image {
-        architecture: architecture.go_name(),
-        config: json!({
+    let mut images = Vec::new();
+    for (architecture, directory) in binaries {
+        let mut layer = Layer::with_accounts()
+            .text("etc/ssl/certs/ca-certificates.crt", 0o644, certificates)
+            .text("licenses/LICENSE", 0o644, include_str!("../../../LICENSE"))
+            .text("licenses/Cargo.lock", 0o644, include_str!("../../../Cargo.lock"))
+            .file(path, directory.join(name));
+        if name == BACKUP.images[0].0 {
+            for (path, program) in
+                toolchain::etcd::programs(toolchain::etcd::ALL, Some(architecture.go_name()), progress)?
+            {
+                layer = layer.file(&format!("etcd/{path}"), program);
+            }
+        }
+        let config = json!({
             "User": "65532:65532",
             "Entrypoint": [format!("/{path}")],
             "WorkingDir": "/",
@@ -136,15 +151,10 @@ fn write_image(
                 "org.opencontainers.image.version": version,
                 "org.opencontainers.image.licenses": "Apache-2.0",
             },
-        }),
-        layer: Layer::with_accounts()
-            .text("etc/ssl/certs/ca-certificates.crt", 0o644, certificates)
-            .text("licenses/LICENSE", 0o644, include_str!("../../../LICENSE"))
-            .text("licenses/Cargo.lock", 0o644, include_str!("../../../Cargo.lock"))
-            .file(path, directory.join(name)),
-        compression: Compression::Gzip,
-    });
-    write_layout(output, (name, version), images.collect(), progress)
+        });
+        images.push(Image { architecture: architecture.go_name(), config, layer, compression: Compression::Gzip });
+    }
+    write_layout(output, (name, version), images, progress)
 }
 
 /// Writes the OCI layout of an image for several architectures.

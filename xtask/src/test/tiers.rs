@@ -8,7 +8,15 @@ use std::{
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
-use xtask::{cloud_init, command, fleet::name, needs::Need, packages, paths, progress::Progress, released, toolchain};
+use xtask::{
+    cloud_init, command,
+    fleet::name,
+    needs::Need,
+    packages, paths,
+    progress::Progress,
+    released,
+    toolchain::{self, etcd},
+};
 
 use super::{
     Options, Tier,
@@ -80,8 +88,7 @@ fn api(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Ta
     e2e.arg("--model-tests").arg(environment::build_tests(Integration("conformance"), progress)?);
     let mut tally = watch(&mut e2e, "", e2e_tally)?;
     tally += boot_data(prepared, options, progress)?;
-    let mut etcd = ignored(Library("controlplane_kubeadm"), options, progress)?;
-    tally += watch(etcd.env("BASALT_TOOLCHAIN_BIN", prepared.toolchain()), "", cargo_tally)?;
+    tally += with_etcd(options, progress)?;
     let mut page = ignored(Integration("rest"), options, progress)?;
     if command::output(Command::new(page.get_program()).args(page.get_args()).arg("--list"))?.contains(": test") {
         packages::ensure_for_test("chromium", progress)?;
@@ -89,6 +96,23 @@ fn api(prepared: &Prepared, options: &Options, progress: &Progress) -> Result<Ta
             Some(_) => watch(&mut page, "", cargo_tally)?,
             None => Tally::skipped("the page of the simulated site", "Chromium is not installed"),
         };
+    }
+    Ok(tally)
+}
+
+/// Tests the client of etcd and the data of backups with real processes. `--soak` adds the other releases of etcd.
+fn with_etcd(options: &Options, progress: &Progress) -> Result<Tally> {
+    let releases = etcd::directory(if options.soak { etcd::ALL } else { etcd::PINNED }, progress)?;
+    packages::ensure_for_test("age", progress)?;
+    let mut tally = Tally::default();
+    for library in ["etcd", "backup"] {
+        let mut tests = ignored(Library(library), options, progress)?;
+        let missing = ["age", "minio"].into_iter().filter(|it| library == "backup" && packages::find(it).is_none());
+        for program in missing {
+            tests.args(["--skip", &format!("with_{program}")]);
+            tally += Tally::skipped(&format!("backups with {program}"), "it is not installed");
+        }
+        tally += watch(tests.env("BASALT_ETCD_DIR", &releases), "", cargo_tally)?;
     }
     Ok(tally)
 }
@@ -114,13 +138,17 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
         match need {
             Need::Jq | Need::Lua => need.program().map_or(Ok(()), |it| packages::ensure_for_test(it, progress))?,
             Need::Flux => _ = toolchain::flux(progress)?,
+            Need::Backup => {
+                packages::ensure_for_test("age", progress)?;
+                etcd::directory(etcd::PINNED, progress)?;
+            }
             Need::LastRelease => released::build(progress)?,
             Need::Release => {
                 let stage = progress.stage("release");
                 command::run(Command::new(env::current_exe()?).arg("release"), &stage)?;
                 stage.done("");
             }
-            Need::PreviousKubernetes => {}
+            Need::PreviousKubernetes | Need::Minio => {}
             Need::NodeImage => qemu::prepare(prepared, image::NODE_IMAGE, progress)?,
             Need::PlainImage => qemu::prepare(prepared, qemu::PLAIN_IMAGE, progress)?,
         }

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Command};
 use serde_json::Value;
 use xtask::{
     command, paths,
-    providers::{PROVIDERS, packages},
+    providers::{RELEASED, packages},
 };
 
 /// The only crate in `e2e/` that tests of other crates may use.
@@ -39,7 +39,7 @@ fn no_crate_of_the_product_depends_on_a_provider() {
     let is_tool = |package: &&Value| ["e2e", "xtask"].iter().any(|folder| is_in(&package["manifest_path"], folder));
     for package in packages().unwrap().iter().filter(|package| !is_tool(package)) {
         for dependency in package["dependencies"].as_array().unwrap() {
-            let is_provider = PROVIDERS.iter().any(|provider| is_in(&dependency["path"], provider.directory));
+            let is_provider = RELEASED.iter().any(|provider| is_in(&dependency["path"], provider.directory));
             assert!(!is_provider, "{} depends on {}", package["name"], dependency["name"]);
         }
     }

@@ -122,6 +122,7 @@ impl Actor {
                 Ok(Outcome::Requeue(WAIT_FOR_INIT))
             }
             Step::Init => self.init(facts, report).await,
+            Step::Restore => self.restore(facts, report).await,
             Step::Join { control_plane } => self.join(facts, control_plane, report).await,
         }
     }
@@ -206,7 +207,17 @@ impl Actor {
         outcome
     }
 
-    /// Generates the bootstrap data for the machine that initializes the cluster. The machine must hold the init lock.
+    /// Needs no lock, because the control plane provider chooses the machine, and never creates certificates.
+    async fn restore(&self, facts: &Facts, report: &mut Report) -> Result<Outcome, ReconcileError> {
+        let resolved = match self.resolve(facts).await {
+            Ok(resolved) => resolved,
+            Err(error) => return missing_reference(error, report),
+        };
+        let found = find_certificates(facts, MachineRole::Init, &self.secrets).await;
+        self.create_cluster(facts, &resolved, Some(found), report).await
+    }
+
+    /// Generates the bootstrap data for the machine that initializes or restores the cluster. No other machine may do so.
     async fn create_cluster(
         &self,
         facts: &Facts,

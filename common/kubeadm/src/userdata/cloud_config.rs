@@ -8,7 +8,7 @@ use ignition::yaml::{ends_with_statement, is_printable, key, quoted, scalar};
 use super::{KubeadmCommand, UserDataInput, groups, verbosity};
 use crate::api::files::{DiskSetup, File, Ntp, User};
 
-const INIT_PATH: &str = "/run/kubeadm/kubeadm.yaml";
+pub(super) const INIT_PATH: &str = "/run/kubeadm/kubeadm.yaml";
 const JOIN_PATH: &str = "/run/kubeadm/kubeadm-join-config.yaml";
 const SENTINEL: &str = "echo success > /run/cluster-api/bootstrap-success.complete";
 /// Placeholder file that makes cloud-init create its directory.

@@ -11,7 +11,7 @@ use crate::api::{
     spec::{KubeadmConfigSpec, Mount},
 };
 
-const KUBEADM_PATH: &str = "/etc/kubeadm.yml";
+pub(super) const KUBEADM_PATH: &str = "/etc/kubeadm.yml";
 const SCRIPT_PATH: &str = "/etc/kubeadm.sh";
 /// Unit that runs kubeadm. The script moves the file of the condition away, so that the unit runs only once.
 const UNIT: &str = "[Unit]\nDescription=kubeadm\n# Run only once. After successful run, this file is moved to /tmp/.\nConditionPathExists=/etc/kubeadm.yml\nAfter=network.target\n[Service]\n# To not restart the unit when it exits, as it is expected.\nType=oneshot\nExecStart=/bin/bash /etc/kubeadm.sh\n[Install]\nWantedBy=multi-user.target\n";

@@ -75,14 +75,26 @@ pub fn render(input: &UserDataInput<'_>) -> Result<Vec<u8>, Error> {
     }
 }
 
+/// Returns the path of the configuration of `kubeadm init`.
+pub(crate) fn init_path(format: Format) -> &'static str {
+    match format {
+        Format::CloudConfig => cloud_config::INIT_PATH,
+        Format::Ignition => ignition::KUBEADM_PATH,
+    }
+}
+
+pub(crate) fn certificates_dir(cluster: &ClusterConfiguration) -> &str {
+    match cluster.certificates_dir.trim_end_matches('/') {
+        "" => "/etc/kubernetes/pki",
+        folder => folder,
+    }
+}
+
 /// Returns the files for a Secret of the PKI. Omits empty values, such as the key of an external CA, and values that
 /// machines do not need, such as the key of external etcd's CA.
 pub fn certificate_files(purpose: Purpose, pair: &KeyPair, cluster: &ClusterConfiguration) -> Vec<File> {
     let external = cluster.etcd.as_ref().and_then(|etcd| etcd.external.as_ref());
-    let folder = match cluster.certificates_dir.trim_end_matches('/') {
-        "" => "/etc/kubernetes/pki",
-        folder => folder,
-    };
+    let folder = certificates_dir(cluster);
     let (certificate, key) = match (purpose, external) {
         (Purpose::EtcdCa, Some(external)) => (external.ca_file.clone(), String::new()),
         (Purpose::ApiServerEtcdClient, Some(external)) => (external.cert_file.clone(), external.key_file.clone()),

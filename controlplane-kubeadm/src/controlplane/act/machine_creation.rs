@@ -60,7 +60,12 @@ impl ControlPlaneReconciler {
             }
         };
         let command = if init { KubeadmCommand::Init } else { KubeadmCommand::Join };
-        self.actor.create_objects(desired, template, &name, command, failure_domain, remediation).await?;
+        let config = objects::kubeadm_config(desired, &name, command);
+        let created = self.actor.create_objects(desired, template, config, |kind| {
+            objects::new_machine(desired, &name, failure_domain, kind, remediation)
+        });
+        let created = created.await?;
+        self.actor.record_applied(created.uid(), &json!(objects::updated_machine(desired, &created)));
         let mut annotations = Map::from_iter([(NEXT_MACHINE.to_owned(), json!(null))]);
         if remediation.is_some() {
             // From now on the new Machine carries the record.
@@ -82,34 +87,32 @@ impl ControlPlaneReconciler {
 }
 
 impl Actor {
-    /// Creates the objects of a Machine, the Machine itself last. A repeated call with the same name continues an
-    /// interrupted one.
-    async fn create_objects(
+    /// Creates the objects of a Machine, the Machine itself last. It is built from the kind of its infrastructure
+    /// object. A repeated call with the same name continues an interrupted one.
+    pub(super) async fn create_objects(
         &self,
         desired: &DesiredState,
         template: &Value,
-        name: &str,
-        command: KubeadmCommand,
-        failure_domain: &str,
-        remediation: Option<&str>,
-    ) -> Result<(), ReconcileError> {
+        config: bootstrap::KubeadmConfig,
+        machine_of_kind: impl FnOnce(&str) -> Machine,
+    ) -> Result<Machine, ReconcileError> {
+        let name = &config.name_any();
         let reference = infrastructure_reference(desired, name);
         let resource = self.external_objects.resource(&reference.api_group, &reference.kind).await?;
         let infrastructure = objects::infrastructure(desired, name, &resource.api_version, template)
             .map_err(|error| ReconcileError::new(ErrorCategory::Terminal, error.to_string()))?;
         fault::around("create-infrastructure", self.create_object(&reference, desired, infrastructure)).await?;
-        let mut config = json!(objects::kubeadm_config(desired, name, command));
+        let mut config = json!(config);
         config["apiVersion"] = json!(bootstrap::API_VERSION);
         config["kind"] = json!("KubeadmConfig");
         if let Some(object) = config.as_object_mut() {
             object.retain(|_, value| !value.is_null());
         }
         fault::around("create-config", self.create_object(&config_reference(name), desired, config)).await?;
-        let machine = objects::new_machine(desired, name, failure_domain, &reference.kind, remediation);
+        let machine = machine_of_kind(&reference.kind);
         let created = fault::around("create-machine", self.writer.apply(&machine, None)).await?;
         self.without_v1beta1.insert(created.uid().unwrap_or_default(), ());
-        self.record_applied(created.uid(), &json!(objects::updated_machine(desired, &created)));
-        Ok(())
+        Ok(created)
     }
 
     /// Whether the objects that an interrupted reconcile created under the recorded name can be used: the

@@ -9,6 +9,7 @@ mod machine_creation;
 mod machine_updates;
 mod maintain;
 mod managed_fields;
+mod restore;
 pub(super) mod secrets;
 mod status;
 
@@ -28,6 +29,7 @@ use manager::{
 };
 use serde_json::{Map, Value, json};
 
+pub(super) use self::restore::{own_restore, release_restore, write_restore_status};
 use super::{
     ControlPlaneReconciler,
     decide::{Decision, Step},
@@ -75,6 +77,13 @@ pub const EFFECTS: &[&str] = &[
     "write-machine-conditions",
     "write-status",
     "remove-finalizer",
+    "own-restore",
+    "record-restore",
+    "fence-machine",
+    "repair-quorum",
+    "delete-nodes",
+    "write-restore-status",
+    "release-restore",
 ];
 
 /// Performs the effects.
@@ -368,30 +377,12 @@ mod tests {
 
     use super::*;
 
-    /// Returns the names of all effects in the source files of a folder, sorted.
-    fn effects_in(folder: &Path) -> Vec<String> {
-        let call = ["fault::", "around("].concat();
-        let mut names = Vec::new();
-        for entry in std::fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                names.extend(effects_in(&path));
-            } else {
-                let text = std::fs::read_to_string(path).unwrap();
-                names.extend(text.split(&call).skip(1).map(|call| call.split('"').nth(1).unwrap().to_owned()));
-            }
-        }
-        names.sort();
-        names
-    }
-
     /// Crash tests iterate over the list, so an effect that is missing from it would never be tested.
     #[test]
     fn lists_every_effect_and_has_them_all_in_this_folder() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let mut found = effects_in(&sources.join("controlplane/act"));
-        assert_eq!(found, effects_in(&sources));
-        found.dedup();
+        let found = fault::effects_in(&sources.join("controlplane/act")).unwrap();
+        assert_eq!(found, fault::effects_in(&sources).unwrap());
         let mut listed = EFFECTS.to_vec();
         listed.sort_unstable();
         assert_eq!(found, listed);

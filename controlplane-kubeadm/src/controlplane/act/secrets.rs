@@ -8,7 +8,8 @@ use cluster_api::{
     labels::{CLUSTER_NAME, SECRET_TYPE},
     owner,
 };
-use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair};
+use crypto::pki::{self, KeyPair};
+use etcd::{ConnectOptions, EtcdTimeouts};
 use futures::future::{join, join_all};
 use k8s_openapi::{ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kubeadm::{
@@ -28,7 +29,6 @@ use serde_json::json;
 use super::super::desired_state::DesiredState;
 use crate::{
     api::names::{condition, reason},
-    etcd::{self, ConnectOptions, EtcdTimeouts},
     workload::EtcdAccess,
 };
 
@@ -251,7 +251,8 @@ impl ClusterSecrets {
         let client = if authority.key.is_empty() {
             self.key_pair(desired, Purpose::ApiServerEtcdClient).await
         } else {
-            self.issue_etcd_client(authority.clone()).await
+            let (authority, now) = (authority.clone(), self.clock.now());
+            self.generate_keys(move || etcd::issue_client(&authority, now)).await
         };
         let client = match client {
             Ok(client) => client,
@@ -270,23 +271,6 @@ impl ClusterSecrets {
 
     fn etcd_access(&self, config: &Arc<ClientConfig>) -> EtcdAccess {
         EtcdAccess::Managed(ConnectOptions { tls: Arc::clone(config), timeouts: self.timeouts })
-    }
-
-    /// Issues the client certificate for etcd. Its key never leaves this process, so the cheapest algorithm is used.
-    async fn issue_etcd_client(&self, authority: KeyPair) -> Result<KeyPair, ReconcileError> {
-        let now = self.clock.now();
-        let issue = move || {
-            let leaf = CertificateConfig {
-                name: "cluster-api.x-k8s.io",
-                organisations: &[],
-                dns: &[],
-                addresses: &[],
-                server: false,
-                client: true,
-            };
-            pki::issue(&authority, &leaf, EncryptionAlgorithm::EcdsaP256, now)
-        };
-        self.generate_keys(issue).await
     }
 
     /// Generates keys outside of the async workers, which it would block.

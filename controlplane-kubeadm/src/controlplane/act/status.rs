@@ -20,7 +20,10 @@ use super::{
 };
 use crate::{
     api::{
-        names::{condition::RECONCILING, machine},
+        names::{
+            condition::{RECONCILING, RESTORING},
+            machine,
+        },
         v1beta2::KubeadmControlPlane,
     },
     controlplane::status::{
@@ -104,7 +107,7 @@ impl ControlPlaneReconciler {
             *shown == status || delay.should_delay(delay::is_significant_status_change(shown, &status))
         });
         if !is_delayed {
-            let write = self.actor.writer.apply_status(&*observed.control_plane, &status, &[RECONCILING]);
+            let write = self.actor.writer.apply_status(&*observed.control_plane, &status, &[RECONCILING, RESTORING]);
             outcome = outcome.and(fault::around("write-status", write).await);
         }
         self.retained.lock().entry(key).or_default().delayed_since = delay.waiting_since();

@@ -2,6 +2,7 @@
 //! etcd's quorum.
 
 use cluster_api::labels::PRE_TERMINATE_HOOK;
+use etcd::{EtcdClusterView, EtcdMember};
 use jiff::SignedDuration;
 
 use super::{
@@ -11,7 +12,6 @@ use super::{
 };
 use crate::{
     api::names::{CLEANUP_HOOK, machine},
-    etcd::{EtcdClusterView, EtcdMember},
     workload::EtcdState,
 };
 

@@ -16,6 +16,7 @@ pub mod members;
 pub mod preflight;
 pub mod projection;
 pub mod remediate;
+pub mod restore;
 pub mod selection;
 #[cfg(test)]
 pub(super) mod tests;

@@ -52,7 +52,7 @@ impl PreflightCheckResults {
         if self.data_lost {
             lines.push(format!(
                 "* the cluster has served, and a new Machine would have an empty etcd: restore the Machines if their VMs \
-                 exist, or delete the Cluster and create it again; if it is new, remove the annotation {SERVED}"
+                 exist, or restore a snapshot with `kubectl basalt restore`; if it is new, remove the annotation {SERVED}"
             ));
         }
         let causes = [

@@ -5,6 +5,7 @@ mod simulation;
 use std::collections::BTreeMap;
 
 use cluster_api::{conditions, labels};
+use etcd::{EtcdClusterView, EtcdMember};
 use jiff::{SignedDuration, Timestamp, ToSpan};
 use proptest::{prelude::*, test_runner::RngSeed};
 
@@ -14,7 +15,6 @@ use super::{
 };
 use crate::{
     api::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
-    etcd::{EtcdClusterView, EtcdMember},
     workload::EtcdState,
 };
 

@@ -6,7 +6,7 @@ use super::super::{
     desired_state::DesiredState,
     facts::{EtcdTarget, Facts},
 };
-use crate::etcd::{EtcdMember, Minor};
+use etcd::{EtcdMember, Minor};
 
 /// The minor release of etcd that kubeadm installs, from a minor version of Kubernetes on.
 const INSTALLED: [(u64, Minor); 3] = [(37, (3, 7)), (34, (3, 6)), (22, (3, 5))];

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use cluster_api::conditions::{ConditionUpdate, Status};
+use etcd::EtcdMember;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{CheckedMachine, waiting_for_node};
 use crate::{
     api::names::{machine, reason},
-    etcd::EtcdMember,
     workload::WorkloadState,
 };
 

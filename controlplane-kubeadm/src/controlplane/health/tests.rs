@@ -1,11 +1,9 @@
+use ::etcd::{Alarm, EtcdClusterView, EtcdMember};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use serde_json::json;
 
 use super::*;
-use crate::{
-    etcd::{Alarm, EtcdClusterView, EtcdMember},
-    workload::{EtcdState, NodeIdentity},
-};
+use crate::workload::{EtcdState, NodeIdentity};
 
 fn checked_machine(name: &str, node: Option<&str>) -> CheckedMachine {
     CheckedMachine {

@@ -116,6 +116,10 @@ fn normalize(config: &KubeadmConfigSpec, reference: &KubeadmConfigSpec) -> Value
     let reference_cluster = reference.cluster_configuration.clone().unwrap_or_default();
     cluster.control_plane_endpoint = reference_cluster.control_plane_endpoint;
     cluster.dns = reference_cluster.dns;
+    // A Machine that was created by a restore need not be replaced for it.
+    if let Some(local) = cluster.etcd.as_mut().and_then(|etcd| etcd.local.as_mut()) {
+        local.extra_args.retain(|argument| *argument != kubeadm::restore::existing_data());
+    }
     // Machines that were created before this gate was set by default need not be replaced for it.
     cluster.feature_gates.retain(|gate, is_on| gate != LOCAL_MODE_GATE || !*is_on);
     // Fill in both sections, whichever kubeadm reads: conversion and defaults may have left values in the other one.

@@ -3,6 +3,7 @@
 //! input of the decisions.
 
 mod compare;
+mod restore;
 mod workload;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -33,9 +34,12 @@ use crate::{
     workload::{EtcdState, NODE_ROLE, NodeIdentity, WorkloadState},
 };
 
-pub use self::workload::{WorkloadInspection, may_be_initialized};
+pub use self::{
+    restore::cluster_of,
+    workload::{WorkloadInspection, may_be_initialized},
+};
 
-/// Name of the index of Machines by namespace and cluster.
+/// Name of the index of Machines and restores by namespace and cluster.
 pub const BY_CLUSTER: &str = "cluster";
 
 /// Caches of the management cluster.
@@ -49,6 +53,8 @@ pub struct Caches {
     pub machines: Informer<Machine>,
     /// KubeadmConfig objects.
     pub configs: Informer<KubeadmConfig>,
+    /// `EtcdRestore` objects, indexed by [`BY_CLUSTER`].
+    pub restores: Informer<operations::EtcdRestore>,
 }
 
 /// State of the management cluster at the beginning of a reconcile.
@@ -78,6 +84,8 @@ pub struct ManagementState {
     pub configs: BTreeMap<String, Arc<KubeadmConfig>>,
     /// Metadata of infrastructure objects, by Machine name.
     pub infrastructure: BTreeMap<String, Arc<ObjectMeta>>,
+    /// Restores of the cluster that have not ended: the one that runs first, then by age.
+    pub restores: Vec<Arc<operations::EtcdRestore>>,
     /// Metadata of the infrastructure template; `Err` describes what is missing.
     pub template: Result<Arc<ObjectMeta>, String>,
     /// Differences of each Machine from the spec that require a rollout, by Machine name.
@@ -114,6 +122,7 @@ impl ManagementState {
             conflict: None,
             configs: BTreeMap::new(),
             infrastructure: BTreeMap::new(),
+            restores: restore::unfinished(caches, &key),
             template: Err(String::new()),
             rollout_reasons: BTreeMap::new(),
             cluster,
@@ -326,6 +335,13 @@ impl ManagementState {
             name,
         }
     }
+}
+
+/// Returns the control plane of a Cluster, if it is a KubeadmControlPlane.
+pub fn control_plane_of_cluster(cluster: &Cluster) -> Option<ObjectKey> {
+    let reference =
+        cluster.spec.control_plane_ref.as_ref().filter(|reference| reference.kind == "KubeadmControlPlane")?;
+    Some(ObjectKey::of(cluster).with_name(&reference.name))
 }
 
 /// Whether a KubeadmConfig was created for a control plane Machine of the cluster.

@@ -174,6 +174,7 @@ mod tests {
             deletion: None,
             next: Some(next),
             add_ons: None,
+            restoring: None,
             failure: None,
         }
     }

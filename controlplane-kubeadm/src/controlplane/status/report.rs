@@ -46,6 +46,8 @@ pub struct ReconcileReport {
     pub next: Option<Result<Step, Wait>>,
     /// Why the add-ons could not be upgraded.
     pub add_ons: Option<String>,
+    /// The condition `Restoring`, while a restore runs.
+    pub restoring: Option<ConditionUpdate>,
     /// Why the reconcile ended early.
     pub failure: Option<String>,
 }
@@ -73,6 +75,7 @@ impl ReconcileReport {
             deletion: None,
             next: None,
             add_ons: None,
+            restoring: kept(condition::RESTORING),
             failure: None,
         }
     }
@@ -199,6 +202,7 @@ pub fn build_status(
         paused: report.paused.clone(),
     };
     let mut updates = status::conditions(&inputs);
+    updates.extend(report.restoring.clone());
     // Conditions that this reconcile did not evaluate keep their last state.
     for type_ in [condition::ETCD, condition::COMPONENTS] {
         if updates.iter().all(|update| update.type_ != type_) {

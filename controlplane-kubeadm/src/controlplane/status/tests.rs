@@ -2,13 +2,10 @@ use cluster_api::conditions::{
     update_conditions,
     v1beta1::{Condition as V1Beta1Condition, Severity},
 };
+use etcd::{EtcdClusterView, EtcdMember};
 
 use super::{super::facts::RemediationLimits, *};
-use crate::{
-    api::names::condition,
-    etcd::{EtcdClusterView, EtcdMember},
-    workload::EtcdState,
-};
+use crate::{api::names::condition, workload::EtcdState};
 
 fn now() -> Timestamp {
     "2026-01-01T12:00:00Z".parse().unwrap()

@@ -18,12 +18,13 @@ use self::metadata_poller::MetadataPoller;
 use super::{
     ControlPlaneReconciler, Settings,
     act::{Actor, secrets::ClusterSecrets},
-    observe::{BY_CLUSTER, Caches},
+    observe::{BY_CLUSTER, Caches, cluster_of, control_plane_of_cluster},
+    unattended,
 };
 use crate::{
     api::v1beta2::KubeadmControlPlane,
     external_objects::ExternalObjects,
-    workload::{PodConnector, WorkloadWatcher},
+    workload::{MachineConnector, PodConnector, WorkloadWatcher},
 };
 
 /// Registers the controller with a manager and returns its caches of control planes and Clusters.
@@ -31,12 +32,16 @@ pub fn register(
     manager: &mut Manager,
     settings: Settings,
     pods: Arc<dyn PodConnector>,
+    machine_connector: Arc<dyn MachineConnector>,
 ) -> (Informer<KubeadmControlPlane>, Informer<Cluster>) {
     let caches = Caches {
         control_planes: manager.informer(Informer::default()),
         clusters: manager.informer(Informer::default()),
         machines: manager.informer(Informer::default().index(BY_CLUSTER, by_cluster)),
         configs: manager.informer(Informer::default()),
+        // Installations that replace only the image of the provider do not have the CRD.
+        restores: manager
+            .informer(Informer::optional().index(BY_CLUSTER, |restore| vec![cluster_of(restore).to_string()])),
     };
     let external_objects = Arc::new(ExternalObjects::new(manager.client(), manager.clock()));
     let watcher = WorkloadWatcher::default();
@@ -46,6 +51,7 @@ pub fn register(
         external_objects: Arc::clone(&external_objects),
         secrets: ClusterSecrets::new(manager, settings.etcd),
         workload: manager.workload(),
+        machine_connector,
         watcher: watcher.clone(),
         clock: manager.clock(),
         random: manager.random(),
@@ -53,13 +59,19 @@ pub fn register(
         grace_period: settings.grace_period,
         retained: Mutex::default(),
     };
-    let Caches { control_planes, clusters, machines, configs } = caches.clone();
+    let Caches { control_planes, clusters, machines, configs, restores } = caches.clone();
+    unattended::register(manager, &caches);
+    let of_restore = clusters.clone();
     let of_machine = caches.clone();
     let enqueuer = manager
         .controller("kubeadmcontrolplane", &control_planes, reconciler, settings.concurrency)
         .watches(&clusters, map_cluster)
         .watches(&machines, move |old, new| map_machine(&of_machine, old, new))
         .watches(&configs, move |old, new| map_config(&caches, old, new))
+        .watches(&restores, move |old, new| {
+            let cluster = new.or(old).and_then(|restore| of_restore.get(&cluster_of(restore)));
+            cluster.as_deref().and_then(control_plane_of_cluster).into_iter().collect()
+        })
         .enqueuer();
     MetadataPoller::register(manager, &control_planes, external_objects, enqueuer.clone());
     watcher.on_change(move |key| enqueuer.enqueue(key));
@@ -70,13 +82,6 @@ pub fn register(
 fn by_cluster(machine: &Machine) -> Vec<String> {
     let cluster = machine.labels().get(CLUSTER_NAME).unwrap_or(&machine.spec.cluster_name);
     vec![ObjectKey::new(machine.namespace().unwrap_or_default(), cluster).to_string()]
-}
-
-/// Returns the control plane of a Cluster, if it is a KubeadmControlPlane.
-fn control_plane_of_cluster(cluster: &Cluster) -> Option<ObjectKey> {
-    let reference =
-        cluster.spec.control_plane_ref.as_ref().filter(|reference| reference.kind == "KubeadmControlPlane")?;
-    Some(ObjectKey::of(cluster).with_name(&reference.name))
 }
 
 /// Returns the control plane of a Cluster if a field changed that a decision depends on.

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use controlplane_kubeadm::{
-    etcd::{self, ConnectOptions, EtcdClusterView, EtcdMember},
-    workload::{Error, EtcdConnection, PodConnector},
-};
+use controlplane_kubeadm::workload::{Error, EtcdConnection, PodConnector};
+use etcd::{ConnectOptions, EtcdClusterView, EtcdMember};
 use futures::future::{BoxFuture, ready};
 use jiff::Timestamp;
 use kube_model::{NumberedSources, Options, Server};

@@ -10,7 +10,8 @@ use std::{
 };
 
 use cluster_api::v1beta2::{Cluster, Machine};
-use controlplane_kubeadm::{IDENTITY, controlplane::Settings, etcd::EtcdTimeouts};
+use controlplane_kubeadm::{IDENTITY, controlplane::Settings, workload::DirectConnector};
+use etcd::EtcdTimeouts;
 use jiff::Timestamp;
 use kube::{Client, CustomResourceExt};
 use kube_model::{
@@ -118,7 +119,12 @@ impl World {
         let mut manager = testing::manager(IDENTITY, client(&self.objects.0), client(&self.workload.objects.0));
         let settings =
             Settings { concurrency: 4, grace_period: Duration::from_secs(300), etcd: EtcdTimeouts::default() };
-        controlplane_kubeadm::register(&mut manager, settings, Arc::new(Connections(Arc::clone(&self.workload.etcd))));
+        controlplane_kubeadm::register(
+            &mut manager,
+            settings,
+            Arc::new(Connections(Arc::clone(&self.workload.etcd))),
+            Arc::new(DirectConnector),
+        );
         self.stop();
         self.process = Some(tokio::spawn(async move { manager.run_embedded().await.unwrap() }));
     }

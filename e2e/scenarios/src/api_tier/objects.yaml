@@ -7,6 +7,8 @@ config_template:
   kind: KubeadmConfigTemplate
   spec: {template: {spec: {}}}
 
+restore: {apiVersion: operations.cluster.x-k8s.io/v1alpha1, kind: EtcdRestore, spec: {clusterName: missing}}
+
 control_plane:
   apiVersion: controlplane.cluster.x-k8s.io/v1beta2
   kind: KubeadmControlPlane

@@ -223,6 +223,10 @@ webhook:
   error: ["spec.pool[0].mask"]
 
 update:
+- name: a repair that becomes a restore
+  object: restore
+  set: {/spec/snapshot: 20270131T030000Z}
+  error: [snapshot cannot be changed]
 - name: another certificate directory
   object: control_plane
   set: {/spec/kubeadmConfigSpec/clusterConfiguration/certificatesDir: /other}

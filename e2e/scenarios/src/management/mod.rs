@@ -125,6 +125,13 @@ impl Management {
         Ok(path)
     }
 
+    /// Stops the cluster, and deletes its data.
+    pub async fn erase(&mut self) -> Result<()> {
+        self.stop().await;
+        fs::remove_file(services_socket(&self.dir))?;
+        Ok(fs::remove_dir_all(self.dir.join("etcd"))?)
+    }
+
     /// Stops all processes, the API server before etcd.
     pub async fn stop(&mut self) {
         for process in self.processes.iter_mut().rev() {

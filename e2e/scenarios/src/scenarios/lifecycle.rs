@@ -3,7 +3,7 @@
 use anyhow::Result;
 use xtask::progress::Progress;
 
-use super::{Options, crashes, doctor, idle, placement, steps, workload};
+use super::{Options, crashes, doctor, idle, placement, recovery, steps, workload};
 use crate::{cluster::Shape, conformance, environment::Environment, invariants, network::Guests};
 
 /// Creates clusters at the same time, checks the placement of their VMs, uses and deletes them.
@@ -24,7 +24,7 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
     Ok(())
 }
 
-/// Uses a cluster, and compares it with the conformance record.
+/// Uses a cluster, and compares it with the conformance record. One of real nodes is then repaired and restored.
 pub async fn conformance(
     environment: &mut Environment,
     shapes: &[Shape],
@@ -40,6 +40,9 @@ pub async fn conformance(
         check(environment, shape, progress).await?;
         doctor::check(environment, shape).await?;
         conformance::run(environment, shape, options.record, progress).await?;
+        if options.guests == Guests::Sandbox {
+            recovery::repair_and_restore(environment, shape, progress).await?;
+        }
         steps::delete(environment, shape, progress).await?;
     }
     Ok(())

@@ -31,7 +31,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(900);
 const SUBNET: u8 = 250;
 
 /// Options of bash, so that it stops at the first command that fails, and logs each command with page and line.
-const PRELUDE: &str = "\
+pub(super) const PRELUDE: &str = "\
 unset BASH_ENV
 set -o errexit -o pipefail -o xtrace
 shopt -s expand_aliases
@@ -166,12 +166,12 @@ fn values(environment: &Environment, shape: &Shape) -> Result<Vec<(&'static str,
     Ok(values)
 }
 
-fn replace(text: &str, values: &[(&str, String)]) -> String {
+pub(super) fn replace(text: &str, values: &[(&str, String)]) -> String {
     values.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
 }
 
 /// Returns the blocks of commands of a page, at their index when the page is split at fences.
-fn blocks(page: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn blocks(page: &str) -> impl Iterator<Item = (usize, &str)> {
     let blocks = page.split("```").enumerate().skip(1).step_by(2);
     blocks.filter_map(|(index, block)| Some((index, block.strip_prefix("sh\n")?)))
 }

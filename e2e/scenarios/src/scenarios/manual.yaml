@@ -49,5 +49,9 @@
     skip: The repository has no public URL.
 - page: docs/node-image.md
   skip: The build takes minutes. The scenarios with QEMU guests run it with `--soak`.
+- page: docs/backup.md
+  skip: The commands need real nodes. The scenarios in recovery/ run them.
 - page: docs/runbooks.md
-  skip: The commands are for clusters with a failure, and most of them run on their machines.
+  skip: >-
+    The commands are for clusters with a failure, and most of them run on their machines. The scenarios in recovery/ run
+    those for a lost quorum, control plane and management cluster.

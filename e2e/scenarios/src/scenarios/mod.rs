@@ -18,6 +18,7 @@ mod placement;
 pub mod pod_network;
 pub mod qemu;
 mod quorum;
+mod recovery;
 mod released;
 mod remediation;
 mod self_hosted;
@@ -120,6 +121,8 @@ enum Run {
     Mistakes,
     /// Most control plane VMs are deleted at the site.
     LostQuorum,
+    /// A healthy cluster returns to a snapshot, and then loses its quorum and its management cluster.
+    Recovery,
     /// Upgrade a cluster with persistent disks to the next minor version.
     Upgrade,
     /// Run the commands of the manual.
@@ -184,7 +187,7 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::Mistakes,
     },
     Scenario {
-        name: "three and two with Ignition: idle, use, conformance",
+        name: "three and two with Ignition: idle, use, conformance, repair and restore of real nodes",
         clusters: &[(1, 3, 2, BootFormat::Ignition)],
         run: Run::Conformance,
     },
@@ -260,6 +263,11 @@ const SCENARIOS: &[Scenario] = &[
     },
     Scenario { name: "a lost quorum is named", clusters: &[(28, 3, 0, BootFormat::Ignition)], run: Run::LostQuorum },
     Scenario {
+        name: "recovery with crashes: rollbacks from S3, a repair, and a lost management cluster",
+        clusters: &[(29, 1, 1, BootFormat::CloudConfig)],
+        run: Run::Recovery,
+    },
+    Scenario {
         name: "killed at one effect per cluster",
         clusters: &[(8, 1, 1, BootFormat::Ignition)],
         run: Run::SingleCrashes,
@@ -277,7 +285,7 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     });
     if options.needs {
         let running = selected.filter(|scenario| options.soak || !scenario.needs_soak(options.guests));
-        running.flat_map(Scenario::needs).for_each(|need| println!("{}", name(*need)));
+        running.flat_map(|scenario| scenario.needs(options.guests)).for_each(|need| println!("{}", name(*need)));
         return Ok((0, 0, 0));
     }
     let (selected, skipped): (Vec<_>, Vec<_>) =
@@ -368,13 +376,16 @@ impl Scenario {
             }
             Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum => guests == Guests::Memory,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
+            Run::Recovery => guests == Guests::Sandbox,
             Run::CloudInit | Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
             _ => guests != Guests::Qemu,
         }
     }
 
-    fn needs(&self) -> &'static [Need] {
+    fn needs(&self, guests: Guests) -> &'static [Need] {
         match self.run {
+            Run::Conformance if guests == Guests::Sandbox => &[Need::Backup],
+            Run::Recovery => &[Need::Backup, Need::Minio],
             Run::Manual => &[Need::Jq],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
@@ -387,7 +398,7 @@ impl Scenario {
     }
 
     fn reason_to_skip(&self, options: &Options) -> Option<String> {
-        let mut programs = self.needs().iter().filter_map(|need| need.program());
+        let mut programs = self.needs(options.guests).iter().filter_map(|need| need.program());
         let missing = programs.find(|program| packages::find(program).is_none());
         let is_slow = !options.soak && self.needs_soak(options.guests);
         missing.map(|program| format!("{program} is not installed")).or_else(|| is_slow.then(|| "--soak".to_owned()))
@@ -458,6 +469,7 @@ impl Scenario {
             Run::GitOps => gitops::run(environment, &shapes[0], progress).await?,
             Run::Mistakes => mistakes::run(environment, &shapes[0], progress).await?,
             Run::LostQuorum => quorum::run(environment, &shapes[0], progress).await?,
+            Run::Recovery => recovery::with_crashes(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::Released => released::run(environment, &shapes[0], progress).await?,
             Run::Manual => manual::run(environment, progress).await?,

@@ -41,6 +41,8 @@ const RARELY_USED: &[(&str, &str, &str, &str)] = &[
     ("bootstrap-kubeadm", "create", "events", "mistakes in the boot configuration"),
     ("controlplane-kubeadm", "delete", "dcsmachines", "objects for a Machine that is not created"),
     ("controlplane-kubeadm", "delete", "kubeadmconfigs", "objects for a Machine that is not created"),
+    ("controlplane-kubeadm", "patch", "etcdrestores", "restores, which need real nodes"),
+    ("controlplane-kubeadm", "patch", "etcdrestores/status", "the same"),
     ("dcs-controller", "get", "dcsmachines", "entries of pools whose machine disappeared"),
     ("dcs-controller", "get", "kubeadmconfigs", "control planes whose encryption key is missing"),
     ("dcs-controller", "patch", "dcsmachinetemplates", "lost owner references"),

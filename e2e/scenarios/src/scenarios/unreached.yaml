@@ -9,6 +9,9 @@ cluster-record-rule: a rule needs two control plane machines
 cluster-record-silence: an account that is locked
 create-certificates: the control plane provider creates them first
 delete-leftover: a machine that is deleted while it is created
+delete-nodes: a recovery; crashed with --soak
+delete-objects: more than ten changes of a cluster with a backup
+delete-snapshot: a recovery; crashed with --soak
 disks-adopt: volumes of VMs of old templates
 disks-create: the next process waits minutes for the volume; crashed with --soak
 disks-grow: a higher quantityGB
@@ -16,7 +19,9 @@ disks-mark: a move, or volumes with wrong properties
 disks-remove-request: a request to delete or recreate a volume
 encryption-keep-secret: a Secret whose owner reference was removed
 extend-token: a machine that takes minutes to join
+fence-machine: a recovery; crashed with --soak
 hand-over-metadata: changed labels or annotations
+label-backup-secret: a recovery; crashed with --soak
 label-infrastructure: a template whose machines have labels of their own
 label-referenced-secret: a Secret that the move would leave behind
 machine-adopt: a VM that an earlier process created but did not record
@@ -49,13 +54,18 @@ machine-retain-address-claim: a VM that is kept
 machine-retain-entry: a VM that is kept
 machine-warn: an error that a user must correct
 move-etcd-leader: a control plane that is scaled down
+own-backup: a recovery; crashed with --soak
 own-data-secret: a data Secret without owner reference
+own-restore: a recovery; crashed with --soak
 own-secret: Secrets that a user created
 pool-drop-claims: a machine whose finalizer was removed
 pool-record-claims.after: a crash at a machine's effect may end the process while the pool is written
 pool-release-retained: a VM that is kept
 pool-remove-request: a request to release an entry
 record-endpoint: the control plane provider writes it
+record-restore: a recovery; crashed with --soak
+record-source: a recovery; crashed with --soak
+release-restore: a restore that is deleted while it runs
 remediation-hand-over: a MachineHealthCheck that requests restarts
 remediation-request-restart: a MachineHealthCheck that requests restarts
 remediation-status: a MachineHealthCheck that requests restarts
@@ -63,7 +73,13 @@ remediation-warn: a MachineHealthCheck that requests restarts
 remove-etcd-member: a control plane that is scaled down
 remove-stale-lock: a lock whose holder was deleted
 renew-kubeconfig: an old kubeconfig
+repair-quorum: a recovery; crashed with --soak
 replace-data-secret: a data Secret that was deleted
+send-data: a recovery; crashed with --soak
+store-contents: a recovery; crashed with --soak
+store-database: a recovery; crashed with --soak
+store-index: a recovery; crashed with --soak
+store-objects: a recovery; crashed with --soak
 sync-metadata: changed labels or annotations
 take-over-certificates: certificates that are owned by a KubeadmConfig
 template-own: a template whose owner reference was removed
@@ -76,4 +92,6 @@ vrm-mark-machine: a move
 vrm-mark-volume: a move, or volumes with wrong properties
 vrm-move: a VM that the site did not create in its folder
 vrm-reset: a guest that starts before its medium is attached
+write-backup-status: a recovery; crashed with --soak
 write-kubeadm-config: a changed version
+write-restore-status: a recovery; crashed with --soak

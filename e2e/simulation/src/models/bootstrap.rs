@@ -41,7 +41,10 @@ impl Bootstrap {
             "apiVersion": KUBEADM_CONFIG.api_version(), "kind": "KubeadmConfig", "name": name,
             "uid": text(config, "/metadata/uid"), "controller": true,
         });
-        let data = if joins { join_data(true) } else { init_data() };
+        let mut data = if joins { join_data(true) } else { init_data() };
+        if config["metadata"]["annotations"].get("controlplane.cluster.x-k8s.io/restore").is_some() {
+            data = data.replace("runcmd:\n", "runcmd:\n  - receive-etcd\n");
+        }
         self.store.create(
             SECRET,
             json!({

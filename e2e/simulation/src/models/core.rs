@@ -2,10 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_api::labels::MACHINE_FINALIZER;
+use cluster_api::labels::{EXCLUDE_DRAINING, MACHINE_FINALIZER};
 use serde_json::{Value, json};
 
-use super::{Model, workload::WorkloadCluster};
+use super::{
+    Model,
+    workload::{self, WorkloadCluster},
+};
 use crate::{
     kinds::{self, CLUSTER, MACHINE},
     store::{Kind, Store, at, flag, is_deleting, items, text},
@@ -159,7 +162,9 @@ impl Core {
         {
             let id = text(infrastructure, "/spec/providerID");
             self.store.merge(MACHINE, name, json!({"spec": {"providerID": id}}));
-            self.store.merge_status(MACHINE, name, json!({"initialization": {"infrastructureProvisioned": true}}));
+            let addresses = json!([{"type": "InternalIP", "address": workload::address(name)}]);
+            let status = json!({"initialization": {"infrastructureProvisioned": true}, "addresses": addresses});
+            self.store.merge_status(MACHINE, name, status);
         }
         let id = text(machine, "/spec/providerID");
         if text(machine, "/status/nodeRef/name").is_empty()
@@ -195,7 +200,9 @@ impl Core {
         // Nodes of a deleted cluster are not deleted.
         let cluster = self.store.get(CLUSTER, text(machine, "/spec/clusterName"));
         let remains = cluster.is_some_and(|cluster| !is_deleting(&cluster));
-        if remains && !node.is_empty() && !self.workload.delete_node(node) {
+        // Without a drain that waits for the cluster, the time limit for the Node ends the deletion.
+        let gives_up = annotations.is_some_and(|all| all.contains_key(EXCLUDE_DRAINING));
+        if remains && !node.is_empty() && !self.workload.delete_node(node) && !gives_up {
             return;
         }
         self.store.remove_finalizer(MACHINE, machine, MACHINE_FINALIZER);

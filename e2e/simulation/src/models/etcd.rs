@@ -120,6 +120,11 @@ impl Etcd {
         Ok(())
     }
 
+    /// Removes all other members, as a repair does.
+    pub fn retain(&mut self, ids: &[u64]) {
+        self.members.retain(|member| ids.contains(&member.id));
+    }
+
     /// Transfers leadership from the member of a host to another voter.
     pub fn move_leader(&mut self, from: &str, to: u64, running: &BTreeSet<String>) -> Result<(), EtcdError> {
         if !self.members.iter().any(|member| member.host == from && member.id == self.leader) {

@@ -5,7 +5,12 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Init,
-    Join { token: String, control_plane: bool },
+    /// `kubeadm init` on data that the machine waits for.
+    Restore,
+    Join {
+        token: String,
+        control_plane: bool,
+    },
 }
 
 /// Reads cloud-config. Returns `None` if it contains no valid kubeadm command.
@@ -15,6 +20,9 @@ pub fn parse(bootstrap_data: &[u8]) -> Option<Command> {
         let mut lines = text.lines().map(|line| line.trim_start().trim_start_matches("- ").trim_start_matches('\''));
         lines.any(|line| line.starts_with(command))
     };
+    if runs("receive-etcd") {
+        return Some(Command::Restore);
+    }
     if runs("kubeadm init") {
         return Some(Command::Init);
     }

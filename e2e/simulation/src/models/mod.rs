@@ -2,6 +2,7 @@
 //!
 //! Other models of `e2e/` are not used here: they need sockets, threads or real time, and a world may take only 30 ms.
 
+pub mod backup;
 pub mod bootstrap;
 pub mod core;
 pub mod etcd;

@@ -1,11 +1,9 @@
-//! Port-forwards of the control plane provider to the etcd Pods of the workload cluster.
+//! Connections of the control plane provider to etcd: port-forwards to its Pods, and direct ones to its hosts.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
-use controlplane_kubeadm::{
-    etcd::{self, ConnectOptions, EtcdClusterView},
-    workload::{Error, EtcdConnection, PodConnector},
-};
+use ::etcd::{self as client, ConnectOptions, EtcdClusterView, peer};
+use controlplane_kubeadm::workload::{Answer, Error, EtcdConnection, MachineConnector, PodConnector};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
 use manager::workload::WorkloadClient;
@@ -36,10 +34,10 @@ impl ModelPods {
         call: &'static str,
         node: &str,
         work: impl FnOnce() -> Result<T, EtcdError>,
-    ) -> Result<T, etcd::Error> {
+    ) -> Result<T, client::Error> {
         let (network, entry) = (&self.network, format!("etcd on {node}: {call}"));
-        let lost = || etcd::Error::Connect { node: node.to_owned(), reason: "the connection was lost".to_owned() };
-        let failed = |reason: String| etcd::Error::Call { node: node.to_owned(), call, reason };
+        let lost = || client::Error::Connect { node: node.to_owned(), reason: "the connection was lost".to_owned() };
+        let failed = |reason: String| client::Error::Call { node: node.to_owned(), call, reason };
         let fault = network.send(&entry, || self.workload.is_responding()).await.map_err(|_| lost())?;
         if matches!(fault, Some(CallFault::Refuse(_) | CallFault::ProcessLate(_))) {
             network.journal.record(&network.instance, entry, "refused");
@@ -86,6 +84,59 @@ impl PodConnector for ModelPods {
     }
 }
 
+impl ModelPods {
+    /// Calls the peer port of a host, which does not depend on the API server.
+    async fn call_peer<T>(&self, call: &str, address: IpAddr, work: impl FnOnce() -> T) -> Result<T, peer::Error> {
+        let (network, entry, port) = (&self.network, format!("etcd at {address}: {call}"), (address, 2380).into());
+        let host = self.workload.host_at(address).filter(|host| self.workload.running().contains(host));
+        host.ok_or(peer::Error::Closed(port))?;
+        let lost = |_| peer::Error::Failed(port, "the connection was lost".to_owned());
+        let fault = network.send(&entry, || true).await.map_err(lost)?;
+        let result = work();
+        network.journal.record(&network.instance, entry, "");
+        network.receive(fault).await.map_err(lost).map(|()| result)
+    }
+}
+
+impl MachineConnector for ModelPods {
+    fn probe<'a>(&'a self, address: IpAddr, _: &'a ConnectOptions) -> BoxFuture<'a, Answer> {
+        let listed = |member: &Member| {
+            let urls = vec![format!("https://{}:2380", super::workload::address(&member.host))];
+            peer::Member { id: member.id, name: member.host.clone(), urls, learner: member.is_learner }
+        };
+        let members = move || self.workload.with_etcd(|etcd, _| etcd.members().iter().map(listed).collect());
+        let answer = |members| match members {
+            Ok(members) => Answer::Members(members),
+            Err(peer::Error::Closed(_)) => Answer::Nothing,
+            Err(error) => Answer::Unusable(error.to_string()),
+        };
+        self.call_peer("read members", address, members).map(answer).boxed()
+    }
+
+    fn log_position<'a>(
+        &'a self,
+        address: IpAddr,
+        _: u64,
+        _: u64,
+        _: &'a ConnectOptions,
+    ) -> BoxFuture<'a, Result<Option<peer::LogPosition>, peer::Error>> {
+        let position = || {
+            self.workload.with_etcd(|etcd, _| (etcd.leader() == 0).then_some(peer::LogPosition { term: 1, index: 1 }))
+        };
+        self.call_peer("read log", address, position).boxed()
+    }
+
+    fn repair<'a>(
+        &'a self,
+        address: IpAddr,
+        _: u64,
+        survivors: &'a [u64],
+        _: &'a ConnectOptions,
+    ) -> BoxFuture<'a, Result<(), peer::Error>> {
+        self.call_peer("repair", address, || self.workload.repair(survivors)).boxed()
+    }
+}
+
 /// A connection to the member of a node.
 struct ModelConnection {
     pods: ModelPods,
@@ -93,10 +144,10 @@ struct ModelConnection {
 }
 
 impl EtcdConnection for ModelConnection {
-    fn view(&mut self) -> BoxFuture<'_, Result<EtcdClusterView, etcd::Error>> {
+    fn view(&mut self) -> BoxFuture<'_, Result<EtcdClusterView, client::Error>> {
         let view = || {
             self.pods.workload.with_etcd(|etcd, _| {
-                let member = |member: &Member| etcd::EtcdMember {
+                let member = |member: &Member| client::EtcdMember {
                     id: member.id,
                     name: if member.is_started { member.host.clone() } else { String::new() },
                     learner: member.is_learner,
@@ -109,17 +160,17 @@ impl EtcdConnection for ModelConnection {
         self.pods.call("read members", &self.node, view).boxed()
     }
 
-    fn remove<'a>(&'a mut self, id: u64, name: &'a str) -> BoxFuture<'a, Result<(), etcd::Error>> {
+    fn remove<'a>(&'a mut self, id: u64, name: &'a str) -> BoxFuture<'a, Result<(), client::Error>> {
         async move {
             let workload = &self.pods.workload;
             let members = workload.with_etcd(|etcd, _| etcd.members().to_vec());
             let Some(found) = members.iter().find(|member| member.id == id) else { return Ok(()) };
             let current_name = if found.is_started { found.host.as_str() } else { "" };
             if current_name != name {
-                return Err(etcd::Error::Started(current_name.to_owned()));
+                return Err(client::Error::Started(current_name.to_owned()));
             }
             if members.len() == 1 {
-                return Err(etcd::Error::OnlyMember(id));
+                return Err(client::Error::OnlyMember(id));
             }
             let remove = || {
                 let removed = workload.with_etcd(|etcd, running| etcd.remove(id, running));
@@ -134,7 +185,7 @@ impl EtcdConnection for ModelConnection {
         .boxed()
     }
 
-    fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), etcd::Error>> {
+    fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), client::Error>> {
         let connection = &*self;
         let move_leader =
             move || connection.pods.workload.with_etcd(|etcd, running| etcd.move_leader(&connection.node, to, running));

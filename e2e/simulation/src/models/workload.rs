@@ -29,8 +29,11 @@ use crate::{
     world::Backend,
 };
 
+mod recovery;
 #[cfg(test)]
 mod tests;
+
+pub use self::recovery::address;
 
 /// Minimum and maximum duration of one stage of a boot.
 const STAGE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(6));
@@ -46,6 +49,8 @@ const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Booting,
+    /// Waits for restored data.
+    Receiving,
     /// Waits until the API server accepts the bootstrap token.
     Joining,
     /// The etcd learner was added, but has not started.
@@ -69,7 +74,7 @@ struct Host {
 
 impl Host {
     fn is_control_plane(&self) -> bool {
-        matches!(self.command, Command::Init | Command::Join { control_plane: true, .. })
+        matches!(self.command, Command::Init | Command::Restore | Command::Join { control_plane: true, .. })
     }
 
     fn runs_etcd(&self) -> bool {
@@ -113,6 +118,8 @@ struct State {
     cancelled: BTreeSet<String>,
     /// A host with which the cluster may be lost, because a user deleted its Machine.
     expendable: Option<String>,
+    /// Hosts in the plan of a restore that a user has confirmed.
+    given_up: BTreeSet<String>,
     hosts: BTreeMap<String, Host>,
     etcd: Etcd,
 }
@@ -191,6 +198,7 @@ impl WorkloadCluster {
         };
         let outcome = match &command {
             Command::Init => "kubeadm init".to_owned(),
+            Command::Restore => "kubeadm init on restored data".to_owned(),
             Command::Join { token, .. } => {
                 format!("kubeadm join with token {}", token.split('.').next().unwrap_or_default())
             }
@@ -240,7 +248,7 @@ impl WorkloadCluster {
             let before = state.running();
             let after = before.iter().filter(|running| *running != host).cloned().collect();
             let loses_quorum = state.etcd.has_quorum(&before) && !state.etcd.has_quorum(&after);
-            if loses_quorum && state.expendable.as_deref() != Some(host) {
+            if loses_quorum && state.expendable.as_deref() != Some(host) && !state.given_up.contains(host) {
                 self.journal.report(Violation::new("I1", format!("etcd loses its quorum with {host}")));
             }
         }
@@ -351,10 +359,10 @@ impl WorkloadCluster {
                 (Stage::LearnerStarted, duration)
             }
             Stage::LearnerStarted => (self.promote(state, name), duration),
-            Stage::Running | Stage::Failed => (host.stage, duration),
+            Stage::Receiving | Stage::Running | Stage::Failed => (host.stage, duration),
         };
         let duration = match stage {
-            Stage::Running | Stage::Failed => NEVER,
+            Stage::Receiving | Stage::Running | Stage::Failed => NEVER,
             // Joining and promotion are retried.
             stage if stage == host.stage && stage != Stage::Booting => JOIN_RETRY,
             _ => duration,
@@ -371,6 +379,9 @@ impl WorkloadCluster {
         let is_init = host.command == Command::Init;
         if defect == Some(&Defect::NeverBoots) || defect.is_some() && is_init {
             return (Stage::Booting, NEVER);
+        }
+        if host.command == Command::Restore {
+            return (Stage::Receiving, NEVER);
         }
         if !is_init {
             if let Some(host) = state.hosts.get_mut(name) {
@@ -449,7 +460,8 @@ impl WorkloadCluster {
         };
         let spec = json!({"providerID": host.provider_id, "taints": taints});
         let nodes = self.store.within("");
-        nodes.create(NODE, json!({"metadata": {"name": name, "labels": labels}, "spec": spec}));
+        let metadata = json!({"name": name, "labels": labels, "annotations": {"cluster.x-k8s.io/machine": name}});
+        nodes.create(NODE, json!({"metadata": metadata, "spec": spec}));
         let ready = json!({"type": "Ready", "status": "True", "reason": "KubeletReady"});
         nodes.merge_status(NODE, name, json!({"conditions": [ready]}));
     }

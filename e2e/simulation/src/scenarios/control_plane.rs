@@ -4,7 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster_api::labels::{CERTIFICATES_EXPIRY, REMEDIATE_MACHINE};
-use controlplane_kubeadm::{api::names::SERVED, controlplane::Settings, etcd::EtcdTimeouts};
+use controlplane_kubeadm::{api::names::SERVED, controlplane::Settings};
+use etcd::EtcdTimeouts;
 use futures::FutureExt;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -29,6 +30,7 @@ use crate::{
 
 mod checks;
 mod mistakes;
+pub(super) mod recovery;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "control-plane",
@@ -117,7 +119,8 @@ fn start(world: &World, configuration: &Configuration) {
         Arc::new(move |manager, network| {
             let settings =
                 Settings { concurrency: 4, grace_period: Duration::from_secs(300), etcd: EtcdTimeouts::default() };
-            controlplane_kubeadm::register(manager, settings, ModelPods::new(network, &workload));
+            let connector = || ModelPods::new(network, &workload);
+            controlplane_kubeadm::register(manager, settings, connector(), connector());
         }),
     );
 }

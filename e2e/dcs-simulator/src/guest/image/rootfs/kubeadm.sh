@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs kubeadm without the checks that the host's kernel does not pass.
-case "$1" in
-init | join)
+case "$1 $2" in
+*" phase") ;;
+"init "* | "join "*)
 	# SystemVerification refuses cgroup v1.
 	command=$1
 	shift

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair};
+use jiff::Timestamp;
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
+        Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
     },
@@ -13,6 +16,9 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
 };
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::client::TlsStream;
+
+use crate::ConnectOptions;
 
 /// Why certificates cannot be used. Messages never contain their content.
 #[derive(Debug, thiserror::Error)]
@@ -38,10 +44,33 @@ pub fn client_config(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<Arc<Cl
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| TlsError::Pem("etcd client key"))?;
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     let verifier = Arc::new(WithoutName { roots: Some(roots), provider: provider() });
-    let mut config =
-        builder.dangerous().with_custom_certificate_verifier(verifier).with_client_auth_cert(chain, key)?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(Arc::new(config))
+    Ok(Arc::new(builder.dangerous().with_custom_certificate_verifier(verifier).with_client_auth_cert(chain, key)?))
+}
+
+/// Issues a client certificate of the etcd CA. Its key never leaves this process, so the cheapest algorithm is used. It
+/// has no names or addresses, which the peer port would compare with the address of the client.
+pub fn issue_client(authority: &KeyPair, now: Timestamp) -> Result<KeyPair, pki::Error> {
+    let name = "cluster-api.x-k8s.io";
+    let leaf = CertificateConfig { name, organisations: &[], dns: &[], addresses: &[], server: false, client: true };
+    pki::issue(authority, &leaf, EncryptionAlgorithm::EcdsaP256, now)
+}
+
+/// Performs the handshake with a server that has a certificate of the etcd CA, and offers it these protocols.
+pub async fn connect_tls<S>(stream: S, options: &ConnectOptions, protocols: &[&str]) -> Result<TlsStream<S>, TlsError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut config = ClientConfig::clone(&options.tls);
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
+    // Each member has the same name here, so none could resume the session of another.
+    config.resumption = Resumption::disabled();
+    let name = ServerName::from(std::net::IpAddr::from([127, 0, 0, 1]));
+    let handshake = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream);
+    let timeout = options.timeouts.connect;
+    let connected = tokio::time::timeout(timeout, handshake).await;
+    let connected =
+        connected.map_err(|_| TlsError::Handshake(format!("no response within {} s", timeout.as_secs())))?;
+    connected.map_err(|error| TlsError::Handshake(error.to_string()))
 }
 
 fn provider() -> Arc<CryptoProvider> {

@@ -5,6 +5,8 @@
 //! dependencies. Binaries are cached by the content of these files and the build settings. The modules of an
 //! environment pin the same versions of the libraries that they share, so that Go compiles those once.
 
+pub mod etcd;
+
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -44,6 +46,15 @@ enum Stamp {
 /// so a module without it would compile all libraries of Kubernetes again.
 const SHARED_TAG: &str = "fieldsv1string";
 
+const ETCD: Module = Module {
+    folder: "etcd",
+    versioned_by: "go.etcd.io/etcd/server/v3",
+    stamp: Stamp::None,
+    tags: "",
+    binaries: &[("etcd", "go.etcd.io/etcd/server/v3"), ("etcdctl", "go.etcd.io/etcd/etcdctl/v3")],
+    omits: &[],
+};
+
 const KUBERNETES: Module = Module {
     folder: "kubernetes",
     versioned_by: "k8s.io/kubernetes",
@@ -66,14 +77,7 @@ const PREVIOUS_KUBERNETES: Module = Module { folder: "kubernetes-previous", tags
 
 /// The modules of environments, in the order of their builds.
 pub const MODULES: &[Module] = &[
-    Module {
-        folder: "etcd",
-        versioned_by: "go.etcd.io/etcd/server/v3",
-        stamp: Stamp::None,
-        tags: "",
-        binaries: &[("etcd", "go.etcd.io/etcd/server/v3"), ("etcdctl", "go.etcd.io/etcd/etcdctl/v3")],
-        omits: &[],
-    },
+    ETCD,
     KUBERNETES,
     Module {
         folder: "cluster-api",
@@ -237,18 +241,26 @@ impl Module {
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let path = dir.join(binary);
         if !path.is_file() {
-            self.build(binary, package, &dir, progress)?;
+            self.build(binary, package, &dir, None, progress)?;
         }
         Ok(path)
     }
 
-    fn build(&self, binary: &str, package: &str, into: &Path, progress: &Progress) -> Result<()> {
+    fn build(
+        &self,
+        binary: &str,
+        package: &str,
+        into: &Path,
+        architecture: Option<&str>,
+        progress: &Progress,
+    ) -> Result<()> {
         let stage = progress.stage(format!("go build {binary}"));
         let part = into.join(format!(".{binary}.part"));
         let mut build = Command::new("go");
         build
             .current_dir(self.source())
             .env("CGO_ENABLED", "0")
+            .envs(architecture.map(|name| ("GOARCH", name)))
             .env("GOTOOLCHAIN", "local")
             .env("GOFLAGS", "-buildvcs=false")
             // Fewer garbage collections in the compiler, and no debug information that the linker would drop.
@@ -340,17 +352,17 @@ pub fn ensure(assets: Option<&Path>, needs: Needs, progress: &Progress) -> Resul
 
 /// Creates a directory with symbolic links. Its name depends on their targets, so that concurrent runs with other
 /// binaries are not affected.
-fn link(chosen: &[(&str, PathBuf)]) -> Result<PathBuf> {
+fn link(chosen: &[(impl AsRef<str>, PathBuf)]) -> Result<PathBuf> {
     let mut digest = Sha256::new();
     for (binary, path) in chosen {
-        digest.update(binary);
+        digest.update(binary.as_ref());
         digest.update(path.as_os_str().as_encoded_bytes());
     }
     let hex: String = digest.finalize().iter().take(6).map(|byte| format!("{byte:02x}")).collect();
     let bin = paths::cache().join("toolchain").join(format!("bin-{hex}"));
-    fs::create_dir_all(&bin)?;
     for (binary, path) in chosen {
-        let link = bin.join(binary);
+        let link = bin.join(binary.as_ref());
+        fs::create_dir_all(link.parent().unwrap_or(&bin))?;
         if fs::read_link(&link).ok().as_ref() != Some(path) {
             if link.is_symlink() {
                 fs::remove_file(&link)?;

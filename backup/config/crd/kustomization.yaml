@@ -1,0 +1,2 @@
+resources:
+- bases/operations.cluster.x-k8s.io_etcdbackups.yaml

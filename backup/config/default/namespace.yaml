@@ -1,0 +1,6 @@
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: basalt-backup-system
+  labels:
+    control-plane: controller-manager

@@ -1,0 +1,6 @@
+//! Prints the RBAC roles that `cargo xtask gen` writes to the repository.
+
+fn main() -> anyhow::Result<()> {
+    print!("{}", cluster_api::crd::to_yaml(&backup::manifests::roles())?);
+    Ok(())
+}

@@ -1,0 +1,7 @@
+# Maps each release series to the Cluster API contract it implements; read by clusterctl.
+apiVersion: clusterctl.cluster.x-k8s.io/v1alpha3
+kind: Metadata
+releaseSeries:
+- major: 0
+  minor: 1
+  contract: v1beta2

@@ -1,0 +1,225 @@
+//! What the controllers share: caches, the store of a backup, and taking a snapshot.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use cluster_api::{
+    conditions::{ConditionUpdate, update_conditions},
+    labels::MOVE,
+    paused,
+    v1beta2::{Cluster, Machine},
+};
+use crypto::pki::{self, KeyPair};
+use etcd::{ConnectOptions, EtcdTimeouts};
+use jiff::Timestamp;
+use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::Condition};
+use kube::{Resource, ResourceExt};
+use kubeadm::pki::Purpose;
+use manager::{
+    Informer, Manager, ObjectKey, ReconcileError, WritableResource, Writer,
+    clock::Clock,
+    fault,
+    secrets::{SecretCache, value},
+    workload::WorkloadClusters,
+};
+use operations::{EtcdBackup, EtcdRestore, backup::Snapshot};
+use serde_json::json;
+
+use crate::{
+    data::{Scratch, Subject},
+    objects,
+    problem::{Problem, Reason, Result},
+    store::{Backend, Credentials, Key, Origin, Store},
+    workload,
+};
+
+/// Name of the index by namespace and cluster.
+pub const BY_CLUSTER: &str = "cluster";
+/// Requeue interval after a problem. Changes of Secrets and of the store trigger no reconcile.
+pub const RETRY: Duration = Duration::from_secs(15);
+/// Length of the name of a cluster's directory.
+const AUTHORITY_LENGTH: usize = 16;
+
+pub struct Context {
+    pub backups: Informer<EtcdBackup>,
+    pub restores: Informer<EtcdRestore>,
+    pub clusters: Informer<Cluster>,
+    pub machines: Informer<Machine>,
+    pub writer: Writer,
+    pub clock: Arc<dyn Clock>,
+    pub scratch: Scratch,
+    secrets: SecretCache,
+    workload: WorkloadClusters,
+    store_dir: PathBuf,
+}
+
+/// Returns the value in the index [`BY_CLUSTER`] of an object that belongs to a cluster in its namespace.
+pub fn cluster_of(object: &impl Resource, cluster: &str) -> String {
+    ObjectKey::of(object).with_name(cluster).to_string()
+}
+
+/// Returns the keys of the objects of a cluster.
+pub fn keys_of<K: manager::informer::CacheableResource>(cache: &Informer<K>, cluster: &str) -> Vec<ObjectKey> {
+    cache.by_index(BY_CLUSTER, cluster).iter().map(|object| ObjectKey::of(&**object)).collect()
+}
+
+pub fn failure(type_: &str, problem: &Problem) -> ConditionUpdate {
+    ConditionUpdate::new(type_, false, format!("{:?}", problem.reason), &problem.message)
+}
+
+impl Context {
+    pub fn new(manager: &mut Manager, scratch: Scratch, store_dir: PathBuf) -> Self {
+        let backups =
+            Informer::<EtcdBackup>::default().index(BY_CLUSTER, |it| vec![cluster_of(it, &it.spec.cluster_name)]);
+        let restores =
+            Informer::<EtcdRestore>::optional().index(BY_CLUSTER, |it| vec![cluster_of(it, &it.spec.cluster_name)]);
+        let machines =
+            Informer::<Machine>::default().index(BY_CLUSTER, |it| vec![cluster_of(it, &it.spec.cluster_name)]);
+        Self {
+            backups: manager.informer(backups),
+            restores: manager.informer(restores),
+            clusters: manager.informer(Informer::default()),
+            machines: manager.informer(machines),
+            writer: manager.writer(),
+            clock: manager.clock(),
+            scratch,
+            secrets: manager.secrets(),
+            workload: manager.workload(),
+            store_dir,
+        }
+    }
+
+    /// Returns the backup of a cluster: the oldest, if there are several.
+    pub fn backup_of(&self, cluster: &str) -> Option<Arc<EtcdBackup>> {
+        self.backups.by_index(BY_CLUSTER, cluster).into_iter().min_by_key(|it| it.metadata.creation_timestamp.clone())
+    }
+
+    /// Returns the Cluster of a backup, if the backup is in effect.
+    pub fn cluster(&self, backup: &EtcdBackup) -> Result<Arc<Cluster>> {
+        let name = &backup.spec.cluster_name;
+        let unavailable = |state: &str| Reason::ClusterUnavailable.because(format!("Cluster {name} {state}"));
+        let cluster = self.clusters.get(&ObjectKey::of(backup).with_name(name));
+        let cluster = cluster.ok_or_else(|| unavailable("does not exist in this namespace: check spec.clusterName"))?;
+        if let Some(first) = self.backup_of(&cluster_of(backup, name)).filter(|first| first.uid() != backup.uid()) {
+            let message = format!("Cluster {name} has the EtcdBackup {} already: delete one", first.name_any());
+            return Err(Reason::InvalidSettings.because(message));
+        }
+        if cluster.is_deleting() {
+            return Err(unavailable("is being deleted"));
+        }
+        if paused::is_paused(Some(&cluster), &backup.metadata) {
+            return Err(unavailable("or this EtcdBackup is paused"));
+        }
+        Ok(cluster)
+    }
+
+    async fn secret(&self, backup: &EtcdBackup, name: &str, cure: &str) -> Result<Arc<Secret>> {
+        let secret = self.secrets.get(&ObjectKey::of(backup).with_name(name)).await?;
+        secret.ok_or_else(|| Reason::InvalidSettings.because(format!("Secret {name} does not exist: {cure}")))
+    }
+
+    /// Reads a Secret of the spec, and labels it so that `clusterctl move` takes it along.
+    async fn own_secret(&self, backup: &EtcdBackup, name: &str) -> Result<Arc<Secret>> {
+        let secret = self.secret(backup, name, "create it").await?;
+        if !secret.labels().contains_key(MOVE) {
+            let (key, patch) = (ObjectKey::of(&*secret), json!({"metadata": {"labels": {MOVE: ""}}}));
+            self.secrets.remove(&key);
+            // A policy that protects the Secret must not prevent backups.
+            let labelled = self.writer.merge_unchecked::<Secret>(&key, &patch);
+            if let Err(error) = fault::around("label-backup-secret", labelled).await {
+                tracing::warn!(%error, secret = name, "Cannot label a Secret, so clusterctl move leaves it behind.");
+            }
+        }
+        Ok(secret)
+    }
+
+    async fn key_pair(&self, backup: &EtcdBackup, purpose: Purpose) -> Result<KeyPair> {
+        let name = purpose.secret_name(&backup.spec.cluster_name);
+        let secret = self.secret(backup, &name, "wait until the cluster is created, or restore it").await?;
+        let text = |key| String::from_utf8_lossy(value(&secret, key).unwrap_or_default()).into_owned();
+        Ok(KeyPair { certificate: text("tls.crt"), key: text("tls.key").into() })
+    }
+
+    /// Returns the directory of a backup in its store.
+    pub async fn store(&self, backup: &EtcdBackup) -> Result<Store> {
+        self.cluster(backup)?;
+        let invalid = |secret: &str, what: &str| Reason::InvalidSettings.because(format!("Secret {secret} {what}"));
+        let name = &backup.spec.key_secret_name;
+        let secret = self.own_secret(backup, name).await?;
+        let key = match secret.data.iter().flatten().collect::<Vec<_>>().as_slice() {
+            [(_, file)] => Key::parse(&file.0),
+            _ => Err("must have one entry, the file of age-keygen; several keys are lines of that file"),
+        };
+        let key = key.map_err(|what| invalid(name, what))?;
+        let root = if let Some(s3) = &backup.spec.s3 {
+            let secret = self.own_secret(backup, &s3.secret_name).await?;
+            let entry = |key: &str| {
+                let text = value(&secret, key).and_then(|bytes| std::str::from_utf8(bytes).ok());
+                text.ok_or_else(|| invalid(&s3.secret_name, &format!("must have the entry {key}")))
+            };
+            let (id, authority) = (entry("AWS_ACCESS_KEY_ID")?, value(&secret, "ca.crt"));
+            Backend::s3(s3, &Credentials { id, secret: entry("AWS_SECRET_ACCESS_KEY")?, authority })?
+        } else {
+            Backend::folder(&self.store_dir, backup.spec.folder.as_deref().unwrap_or_default())?
+        };
+        let (namespace, cluster) = (backup.namespace().unwrap_or_default(), backup.spec.cluster_name.clone());
+        let hashes = pki::public_key_hashes(&self.key_pair(backup, Purpose::ClusterCa).await?.certificate);
+        let hashes = hashes
+            .map_err(|error| invalid(&Purpose::ClusterCa.secret_name(&cluster), &format!("is wrong: {error}")))?;
+        let authority = hashes.concat().trim_start_matches("sha256:").chars().take(AUTHORITY_LENGTH).collect();
+        Ok(Store::new(&root, key, Origin { namespace, cluster, authority }))
+    }
+
+    /// Returns the settings for connections to the etcd of a cluster.
+    pub async fn etcd(&self, backup: &EtcdBackup) -> Result<ConnectOptions> {
+        let invalid = |error: &dyn ToString| Reason::InvalidSettings.because(error.to_string());
+        let authority = self.key_pair(backup, Purpose::EtcdCa).await?;
+        let client = if authority.key.is_empty() {
+            self.key_pair(backup, Purpose::ApiServerEtcdClient).await?
+        } else {
+            etcd::issue_client(&authority, self.clock.now()).map_err(|error| invalid(&error))?
+        };
+        let tls =
+            etcd::client_config(authority.certificate.as_bytes(), client.certificate.as_bytes(), client.key.as_bytes());
+        Ok(ConnectOptions { tls: tls.map_err(|error| invalid(&error))?, timeouts: EtcdTimeouts::default() })
+    }
+
+    /// Waits for the next full second and returns it. Names of files have no finer time.
+    pub async fn next_second(&self) -> Timestamp {
+        let now = self.clock.now();
+        tokio::time::sleep(Duration::from_millis(u64::try_from(1000 - now.subsec_millisecond()).unwrap_or(1000))).await;
+        Timestamp::from_second(now.as_second() + 1).unwrap_or(now)
+    }
+
+    /// Takes a snapshot. `attempt` is the number of earlier failures.
+    pub async fn take_snapshot(&self, backup: &EtcdBackup, store: &Store, attempt: usize) -> Result<Snapshot> {
+        let workload = self.workload.connect(&ObjectKey::of(backup).with_name(&backup.spec.cluster_name)).await;
+        let workload = workload.map_err(|error| Reason::ClusterUnavailable.because(error))?;
+        // A cluster that hangs must not hold the scratch directory.
+        let nodes = workload::provider_ids(workload.client()).await?;
+        let kubernetes = workload.client().apiserver_version().await.map_err(workload::unavailable)?.git_version;
+        let options = self.etcd(backup).await?;
+        let work = self.scratch.begin().await?;
+        let time = self.next_second().await;
+        let objects = objects::collect(self.writer.client(), backup).await?;
+        let workload::Member { client, version, forward } =
+            workload::choose_member(&workload, &options, attempt).await?;
+        let stored = work.store(store, client, Subject { time, etcd: version, kubernetes, nodes, objects }).await;
+        drop(forward);
+        stored
+    }
+
+    /// Sets one condition with its own field manager, unless the object has it.
+    pub async fn report<K: WritableResource>(
+        &self,
+        object: &K,
+        shown: &[Condition],
+        update: ConditionUpdate,
+    ) -> std::result::Result<(), ReconcileError> {
+        let conditions = update_conditions(shown, vec![update], object.meta().generation, self.clock.now());
+        if conditions.iter().all(|condition| shown.contains(condition)) {
+            return Ok(());
+        }
+        let writer = self.writer.with_manager("basalt-backup-condition");
+        fault::around("write-backup-status", writer.apply_conditions(object, &conditions)).await
+    }
+}

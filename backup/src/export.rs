@@ -1,0 +1,273 @@
+//! `basalt-backup export`: unpacks the objects of clusters for a new management cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, DirBuilder, OpenOptions},
+    io::Write,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use clap::Args;
+use cluster_api::labels::MOVE;
+use jiff::Timestamp;
+use operations::backup::S3;
+use serde_json::{Value, json};
+
+use crate::{
+    objects::{Objects, items, text},
+    store::{Backend, Contents, Credentials, Key, Origin, Store, name_of, time_of},
+    workload,
+};
+
+#[derive(Args)]
+pub struct Options {
+    /// Clusters to export, as NAMESPACE/NAME, or as NAME with --namespace. If the store has several clusters with a
+    /// name, add /AUTHORITY as it is listed
+    #[arg(value_name = "CLUSTER", requires = "to")]
+    clusters: Vec<String>,
+    /// File of age-keygen with the keys of the backups
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+    /// Directory to write to. It must be new or empty, and has all Secrets of the clusters afterwards
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// Use the objects of this time, such as 20270131T030000Z, or the last ones before it [default: the newest]
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    at: Option<Timestamp>,
+    /// Continue although Machines and Nodes differ. The control plane provider removes etcd members without a Machine
+    #[arg(long)]
+    accept_differences: bool,
+    /// Directory of the store, if it is not a bucket: `spec.folder` on the volume of the add-on
+    #[arg(long, value_name = "DIR", required_unless_present = "s3_bucket", conflicts_with = "s3_bucket")]
+    folder: Option<PathBuf>,
+    /// URL of the S3 server. The credentials are read from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`
+    #[arg(long, value_name = "URL", requires = "s3_bucket")]
+    s3_endpoint: Option<String>,
+    /// Name of the bucket
+    #[arg(long, value_name = "NAME", requires = "s3_endpoint")]
+    s3_bucket: Option<String>,
+    /// Directory in the bucket
+    #[arg(long, value_name = "PATH")]
+    s3_prefix: Option<String>,
+    /// Region with which requests are signed [default: us-east-1]
+    #[arg(long, value_name = "NAME")]
+    s3_region: Option<String>,
+    /// Put the bucket into the host name of requests, as `pathStyle: false` does
+    #[arg(long)]
+    s3_virtual_host: bool,
+    /// File with the private CA of the S3 server
+    #[arg(long, value_name = "FILE")]
+    s3_ca: Option<PathBuf>,
+}
+
+fn time(text: &str) -> Result<Timestamp, &'static str> {
+    time_of(text).or_else(|| text.parse().ok()).ok_or("write a time such as 20270131T030000Z or 2027-01-31T03:00:00Z")
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+impl Options {
+    fn backend(&self) -> Result<Backend> {
+        if let Some(folder) = &self.folder {
+            return Ok(Backend::folder(folder, ".")?);
+        }
+        let variable = |name| std::env::var(name).map_err(|_| anyhow!("set the environment variable {name}"));
+        let (id, secret) = (variable("AWS_ACCESS_KEY_ID")?, variable("AWS_SECRET_ACCESS_KEY")?);
+        let authority = self.s3_ca.as_deref().map(read).transpose()?;
+        let s3 = S3 {
+            endpoint: self.s3_endpoint.clone().unwrap_or_default(),
+            bucket: self.s3_bucket.clone().unwrap_or_default(),
+            prefix: self.s3_prefix.clone(),
+            region: self.s3_region.clone(),
+            path_style: Some(!self.s3_virtual_host),
+            secret_name: String::new(),
+        };
+        Ok(Backend::s3(&s3, &Credentials { id: &id, secret: &secret, authority: authority.as_deref() })?)
+    }
+}
+
+pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
+    let key_file = read(&options.key)?;
+    let key = Key::parse(&key_file).map_err(|what| anyhow!("{} {what}", options.key.display()))?;
+    let stores = stores(&options.backend()?, &key).await?;
+    ensure!(!stores.is_empty(), "the store has no clusters; check the folder or the prefix");
+    let Some(to) = options.to.as_ref().filter(|_| !options.clusters.is_empty()) else {
+        println!("{}", listed(stores.iter()).await?);
+        ensure!(options.to.is_none(), "name the clusters to export; the store also has those that were deleted");
+        return Ok(());
+    };
+    let mut exported = Vec::new();
+    for wanted in &options.clusters {
+        let full =
+            if wanted.contains('/') { wanted.clone() } else { format!("{}/{wanted}", namespace.unwrap_or("default")) };
+        let is_meant = |store: &&Store| format!("{}/", path_of(&store.origin)).starts_with(&format!("{full}/"));
+        let store = match stores.iter().filter(is_meant).collect::<Vec<_>>().as_slice() {
+            [store] => *store,
+            [] => bail!("the store has no cluster {full}, but these:\n{}", listed(stores.iter()).await?),
+            several => {
+                bail!("several clusters had the name {full}; choose one:\n{}", listed(several.iter().copied()).await?)
+            }
+        };
+        let contents = newest(store, options.at).await.with_context(|| full.clone())?;
+        println!("{full}: {} objects of {}", contents.objects.len(), contents.time);
+        compare(&contents, options.accept_differences).await?;
+        exported.push(contents);
+    }
+    write(to, &for_move(exported, &key_file)).with_context(|| format!("cannot write to {}", to.display()))?;
+    println!("With the old management cluster off, run this in the new one, and then delete the directory:");
+    println!("  clusterctl move --from-directory {}", to.display());
+    Ok(())
+}
+
+fn path_of(origin: &Origin) -> String {
+    format!("{}/{}/{}", origin.namespace, origin.cluster, origin.authority)
+}
+
+async fn stores(root: &Backend, key: &Key) -> Result<Vec<Store>> {
+    let mut found = Vec::new();
+    for namespace in root.list().await?.1.into_iter().filter(|name| name != "lost+found") {
+        for cluster in root.below(&namespace).list().await?.1 {
+            for authority in root.below(&namespace).below(&cluster).list().await?.1 {
+                let origin = Origin { namespace: namespace.clone(), cluster: cluster.clone(), authority };
+                found.push(Store::new(root, key.clone(), origin));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the times of all objects, and whether they belong to a snapshot.
+async fn times(store: &Store) -> Result<BTreeSet<(Timestamp, bool)>> {
+    let of_snapshots = store.list().await?.verified.into_iter().map(|time| (time, true));
+    Ok(store.list_objects().await?.into_iter().map(|time| (time, false)).chain(of_snapshots).collect())
+}
+
+async fn listed(stores: impl Iterator<Item = &Store>) -> Result<String> {
+    let mut lines = Vec::new();
+    for store in stores {
+        let newest = times(store).await?.last().map_or_else(|| "nothing".to_owned(), |(time, _)| name_of(*time));
+        lines.push(format!("{}  last stored: {newest}", path_of(&store.origin)));
+    }
+    Ok(lines.join("\n"))
+}
+
+async fn newest(store: &Store, at: Option<Timestamp>) -> Result<Contents> {
+    let found = times(store).await?.into_iter().rfind(|(time, _)| at.is_none_or(|at| *time <= at));
+    let (time, is_snapshot) = found.context("the store has no objects of that time")?;
+    let contents = if is_snapshot { store.read_contents(time).await } else { store.read_objects(time).await };
+    contents.map_err(|problem| anyhow!("{problem}; --at selects earlier objects"))
+}
+
+/// Fails if the cluster answers, and has other Nodes than Machines.
+async fn compare(contents: &Contents, accepts_differences: bool) -> Result<()> {
+    let objects = Objects(&contents.objects);
+    let kubeconfig = objects.secret(&format!("{}-kubeconfig", contents.origin.cluster), "value").unwrap_or_default();
+    let nodes = async {
+        let config = manager::workload::config(&kubeconfig).await.map_err(|error| anyhow!(error))?;
+        anyhow::Ok(workload::provider_ids(&manager::client::clients(config, crate::IDENTITY.name, None)?.call).await?)
+    };
+    let differences = match nodes.await {
+        Ok(nodes) => differences(objects, &nodes),
+        Err(error) => {
+            println!(
+                "  Machines and Nodes were not compared. If the control plane is lost, restore it afterwards: {error}"
+            );
+            return Ok(());
+        }
+    };
+    differences.iter().for_each(|line| println!("  {line}"));
+    ensure!(
+        differences.is_empty() || accepts_differences,
+        "the cluster has changed since its objects were stored; delete the Nodes and VMs that have no Machine, or use \
+         --accept-differences"
+    );
+    if differences.is_empty() {
+        println!("  Each Node has its Machine.");
+    }
+    Ok(())
+}
+
+fn differences(objects: Objects<'_>, nodes: &[String]) -> Vec<String> {
+    let machines: Vec<_> = objects.of_kind("Machine").map(|it| (text(it, "/spec/providerID"), it)).collect();
+    let pooled: Vec<_> = objects.of_kind("MachinePool").flat_map(|it| items(it, "/spec/providerIDList")).collect();
+    let has_machine =
+        |node: &&String| machines.iter().any(|(id, _)| id == node) || pooled.iter().any(|id| *id == *node);
+    let unknown = nodes.iter().filter(|node| !has_machine(node)).map(|node| format!("The Node {node} has no Machine."));
+    let missing = machines.iter().filter(|(id, _)| !nodes.iter().any(|node| node == id));
+    unknown.chain(missing.map(|(_, it)| format!("Machine {} has no Node.", text(it, "/metadata/name")))).collect()
+}
+
+/// Returns the objects by file name, as clusterctl needs them: it skips objects that no Cluster owns, and those whose
+/// owners it does not have.
+fn for_move(mut exported: Vec<Contents>, key_file: &[u8]) -> BTreeMap<String, Value> {
+    // Of an object that clusters share, the newest copy is used.
+    exported.sort_by_key(|contents| contents.time);
+    let mut objects: Vec<_> = exported.into_iter().flat_map(|contents| contents.objects).collect();
+    let key = |backup: &Value| {
+        let (namespace, name) = (text(backup, "/metadata/namespace"), text(backup, "/spec/keySecretName"));
+        let metadata = json!({"namespace": namespace, "name": name, "uid": format!("key-{namespace}-{name}")});
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"key": STANDARD.encode(key_file)}})
+    };
+    objects.extend(Objects(&objects).of_kind("EtcdBackup").map(key).collect::<Vec<_>>());
+    let name = |it: &Value| ["/kind", "/metadata/namespace", "/metadata/name"].map(|field| text(it, field)).join("_");
+    let mut files: BTreeMap<_, _> = objects.into_iter().map(|it| (format!("{}.yaml", name(&it)), it)).collect();
+    let uids: BTreeSet<_> = files.values().map(|object| text(object, "/metadata/uid").to_owned()).collect();
+    for object in files.values_mut() {
+        object["metadata"]["labels"][MOVE] = json!("");
+        if let Some(owners) = object.pointer_mut("/metadata/ownerReferences").and_then(Value::as_array_mut) {
+            owners.retain(|owner| uids.contains(text(owner, "/uid")));
+        }
+        // clusterctl resumes it when all objects exist.
+        if object["kind"] == "Cluster" {
+            object["spec"]["paused"] = json!(true);
+        }
+    }
+    files
+}
+
+fn write(to: &Path, files: &BTreeMap<String, Value>) -> Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(to)?;
+    ensure!(fs::read_dir(to)?.next().is_none(), "it is not empty, and clusterctl would create all that is in it");
+    for (name, object) in files {
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to.join(name))?;
+        writeln!(file, "{object:#}")?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn object(kind: &str, name: &str, spec: &Value, owners: &[&str]) -> Value {
+        let owners: Vec<_> = owners.iter().map(|uid| json!({"uid": uid})).collect();
+        json!({"kind": kind, "metadata": {"namespace": "n", "name": name, "uid": name, "ownerReferences": owners}, "spec": spec})
+    }
+
+    #[test]
+    fn prepares_objects_for_clusterctl() {
+        let objects = vec![
+            object("Cluster", "c", &json!({}), &[]),
+            object("DCSMachineTemplate", "t", &json!({}), &["c", "another cluster"]),
+            object("EtcdBackup", "b", &json!({"keySecretName": "key"}), &["c"]),
+        ];
+        let origin = Origin { namespace: "n".into(), cluster: "c".into(), authority: "a".into() };
+        let files = for_move(vec![Contents { origin, time: Timestamp::UNIX_EPOCH, database: None, objects }], b"k");
+        assert_eq!(files["Cluster_n_c.yaml"]["spec"]["paused"], true);
+        assert_eq!(files["DCSMachineTemplate_n_t.yaml"]["metadata"]["ownerReferences"], json!([{"uid": "c"}]));
+        assert_eq!(files["Secret_n_key.yaml"]["data"]["key"], STANDARD.encode("k"));
+        assert!(files.values().all(|object| object["metadata"]["labels"][MOVE] == ""));
+    }
+
+    #[test]
+    fn finds_differences_in_both_directions() {
+        let machine = |name: &str| object("Machine", name, &json!({"providerID": format!("dcs://{name}")}), &[]);
+        let found = differences(Objects(&[machine("a"), machine("b")]), &["dcs://a".to_owned(), "dcs://c".to_owned()]);
+        assert_eq!(found, ["The Node dcs://c has no Machine.", "Machine b has no Node."]);
+    }
+}

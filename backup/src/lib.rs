@@ -1,0 +1,76 @@
+//! The add-on for backups. It takes snapshots of the etcd of workload clusters, stores them with the objects of each
+//! cluster, and provides the data of a restore, which the control plane provider leads.
+//!
+//! Only this process has the keys and the credentials of the store. Nodes get neither.
+
+pub mod controllers;
+mod data;
+mod export;
+pub mod manifests;
+pub mod metrics;
+mod objects;
+mod problem;
+mod schedule;
+mod store;
+mod workload;
+
+use std::path::PathBuf;
+
+use anyhow::Context;
+use clap::{Parser, Subcommand};
+use manager::{Manager, ProviderIdentity, cli::ManagerArgs};
+
+/// Cluster API add-on for verified backups of etcd and of a cluster's objects
+#[derive(Parser)]
+#[command(name = "basalt-backup", version)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    manager: ManagerArgs,
+    /// Directory for the database that is being verified or restored. It needs three times the size of the largest
+    /// database, has plain data, and is emptied at each start
+    #[arg(long, env = "SCRATCH_DIR", default_value = "/scratch", value_name = "DIR")]
+    scratch_dir: PathBuf,
+    /// Directory to which `spec.folder` of an `EtcdBackup` is relative. It must exist
+    #[arg(long, env = "STORE_DIR", default_value = "/store", value_name = "DIR")]
+    store_dir: PathBuf,
+    /// Directory with `etcd` and `etcdutl` in a directory for each minor release, such as `3.6`
+    #[arg(long, env = "ETCD_DIR", default_value = "/etcd", value_name = "DIR")]
+    etcd_dir: PathBuf,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Write the objects of clusters from the store to a directory, for `clusterctl move --from-directory`
+    ///
+    /// Use it after the management cluster was lost, and make sure that the old one stays off. The command needs only the
+    /// store and the key. It compares the Machines of each cluster with its Nodes if the cluster answers. Without names
+    /// of clusters, it lists those in the store.
+    #[command(after_help = "Example:\n  basalt-backup export --s3-endpoint s3.example.com --s3-bucket backups \
+                            --key backup.key --to objects default/prod\n  clusterctl move --from-directory objects")]
+    Export(Box<export::Options>),
+}
+
+/// Names by which the add-on identifies itself.
+pub const IDENTITY: ProviderIdentity = ProviderIdentity {
+    name: "basalt-backup",
+    provider: "addon-backup",
+    version: env!("CARGO_PKG_VERSION"),
+    lease: "backup-leader-election-basalt",
+    field_manager: "basalt-backup",
+};
+
+/// Runs a command, or the controllers until SIGTERM or SIGINT.
+pub async fn run(args: Args) -> anyhow::Result<()> {
+    if let Some(Command::Export(options)) = &args.command {
+        // Only the first call can succeed, and another provider would serve as well.
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        return export::run(options, args.manager.namespace.as_deref()).await;
+    }
+    let scratch = data::Scratch::new(&args.scratch_dir, args.etcd_dir);
+    let scratch = scratch.with_context(|| format!("cannot use --scratch-dir {}", args.scratch_dir.display()))?;
+    let mut manager = Manager::new(args.manager, IDENTITY).await?;
+    controllers::register(&mut manager, scratch, args.store_dir);
+    Ok(manager.run().await?)
+}

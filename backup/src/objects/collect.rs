@@ -1,0 +1,117 @@
+//! Reads the objects that another management cluster needs to take a cluster over. Secrets are read by name.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry};
+
+use cluster_api::labels::CLUSTER_NAME;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::{
+    Api, Client,
+    api::{ApiResource, DynamicObject, ListParams},
+    discovery::{self, ApiGroup, Scope},
+};
+use kubeadm::pki::Purpose;
+use manager::ObjectKey;
+use operations::EtcdBackup;
+use serde_json::{Value, json};
+
+use super::references::{self, ADDONS, CORE, IPAM, Reference};
+use crate::problem::{Reason, Result};
+
+/// Kinds that nothing refers to. They are found by the label of the cluster.
+const LABELLED: [(&str, &str); 6] = [
+    (CORE, "Machine"),
+    (CORE, "MachineSet"),
+    (CORE, "MachineDeployment"),
+    (CORE, "MachinePool"),
+    (CORE, "MachineHealthCheck"),
+    (IPAM, "IPAddressClaim"),
+];
+
+/// Returns the objects of the cluster of a backup in a fixed order, without their status. The key of the backup is not
+/// among them.
+pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>> {
+    let ObjectKey { namespace, name } = ObjectKey::of(backup).with_name(&backup.spec.cluster_name);
+    let mut kinds = Kinds { client, groups: HashMap::new() };
+    let mut pending = vec![json!(backup)];
+    for (group, kind) in LABELLED {
+        let Some((api, resource)) = kinds.api(group, kind, &namespace).await? else { continue };
+        let listed = api.list(&ListParams::default().labels(&format!("{CLUSTER_NAME}={name}"))).await?;
+        pending.extend(listed.into_iter().map(|object| with_type(object, &resource)));
+    }
+    let suffixes = Purpose::for_control_plane(true).into_iter().map(Purpose::suffix);
+    let secrets = suffixes.chain(["kubeconfig", "encryption-provider"]);
+    let secrets = secrets.map(|suffix| Reference::new("", "Secret", &namespace, &format!("{name}-{suffix}")));
+    let cluster = Reference::new(CORE, "Cluster", &namespace, &name);
+    let binding = Reference::new(ADDONS, "ClusterResourceSetBinding", &namespace, &name);
+    let mut wanted: Vec<_> = secrets.chain([binding, cluster.clone()]).collect();
+    let key = Reference::new("", "Secret", &namespace, &backup.spec.key_secret_name);
+    let mut seen: BTreeSet<_> = pending.iter().map(Reference::to).chain([key]).collect();
+    let mut found = BTreeMap::new();
+    loop {
+        for mut object in pending.drain(..) {
+            wanted.extend(references::of(&object, &namespace));
+            object.as_object_mut().and_then(|fields| fields.remove("status"));
+            found.insert(Reference::to(&object), object);
+        }
+        let Some(next) = wanted.pop() else { break };
+        if seen.insert(next.clone())
+            && let Some((api, resource)) = kinds.api(&next.group, &next.kind, &next.namespace).await?
+        {
+            pending.extend(api.get_opt(&next.name).await?.map(|object| with_type(object, &resource)));
+        }
+    }
+    // These objects would replace the last complete ones.
+    if found.get(&cluster).is_none_or(|cluster| !cluster["metadata"]["deletionTimestamp"].is_null()) {
+        return Err(Reason::ClusterUnavailable.because(format!("Cluster {name} is being deleted")));
+    }
+    Ok(found.into_values().collect())
+}
+
+fn with_type(object: DynamicObject, resource: &ApiResource) -> Value {
+    let mut object = json!(object);
+    (object["apiVersion"], object["kind"]) = (json!(resource.api_version), json!(resource.kind));
+    object
+}
+
+/// The kinds of the management cluster. They are read for each collection: a version that is no longer served would look
+/// like a missing object.
+struct Kinds<'a> {
+    client: &'a Client,
+    groups: HashMap<String, Option<ApiGroup>>,
+}
+
+impl Kinds<'_> {
+    async fn api(
+        &mut self,
+        group: &str,
+        kind: &str,
+        namespace: &str,
+    ) -> Result<Option<(Api<DynamicObject>, ApiResource)>> {
+        let (resource, scope) = match kind {
+            "Secret" if group.is_empty() => (ApiResource::erase::<Secret>(&()), Scope::Namespaced),
+            _ if group.is_empty() => (ApiResource::erase::<ConfigMap>(&()), Scope::Namespaced),
+            _ => {
+                let served = self.group(group).await?.map(ApiGroup::resources_by_stability).unwrap_or_default();
+                let Some((resource, capabilities)) = served.into_iter().find(|(it, _)| it.kind == kind) else {
+                    return Ok(None);
+                };
+                (resource, capabilities.scope)
+            }
+        };
+        let api = match scope {
+            Scope::Namespaced => Api::namespaced_with(self.client.clone(), namespace, &resource),
+            Scope::Cluster => Api::all_with(self.client.clone(), &resource),
+        };
+        Ok(Some((api, resource)))
+    }
+
+    async fn group(&mut self, name: &str) -> Result<Option<&ApiGroup>> {
+        Ok(Option::as_ref(match self.groups.entry(name.to_owned()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(match discovery::group(self.client, name).await {
+                Err(kube::Error::Discovery(_)) => None,
+                group => Some(group?),
+            }),
+        }))
+    }
+}

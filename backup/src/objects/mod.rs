@@ -1,0 +1,120 @@
+//! The objects of a cluster in the management cluster, without types.
+
+mod collect;
+mod references;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::Value;
+
+pub use self::{collect::collect, references::GROUPS};
+
+/// Where the DCS provider writes the configuration for encryption, and its name in a Secret.
+const ENCRYPTION: (&str, &str) = ("/etc/kubernetes/encryption-provider.conf", "encryption-provider.conf");
+
+/// Returns a text field, or an empty text.
+pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Returns the items of a list.
+pub fn items<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    value.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
+}
+
+/// The objects of one cluster.
+#[derive(Clone, Copy)]
+pub struct Objects<'a>(pub &'a [Value]);
+
+impl<'a> Objects<'a> {
+    pub fn of_kind(self, kind: &'a str) -> impl Iterator<Item = &'a Value> {
+        self.0.iter().filter(move |object| object["kind"] == kind)
+    }
+
+    /// Returns an entry of a Secret.
+    pub fn secret(self, name: &str, key: &str) -> Option<Vec<u8>> {
+        let secret = self.of_kind("Secret").find(|secret| secret["metadata"]["name"] == name)?;
+        STANDARD.decode(secret["data"][key].as_str()?).ok()
+    }
+
+    fn kubeadm(self) -> &'a Value {
+        self.of_kind("KubeadmControlPlane").next().map_or(&Value::Null, |it| &it["spec"]["kubeadmConfigSpec"])
+    }
+
+    fn api_server_argument(self, name: &str) -> Option<&'a str> {
+        let mut arguments = items(self.kubeadm(), "/clusterConfiguration/apiServer/extraArgs");
+        arguments.find(|argument| argument["name"] == name)?["value"].as_str()
+    }
+
+    /// Returns the prefix of all keys of the API server.
+    pub fn etcd_prefix(self) -> String {
+        format!("/{}", self.api_server_argument("etcd-prefix").unwrap_or("registry").trim_matches('/'))
+    }
+
+    /// Returns the configurations for encryption that a new machine can get: that in the files of the control plane, and
+    /// the Secret of the DCS provider, which chooses the one in use. `None` if it may come from elsewhere, such as the VM
+    /// template.
+    pub fn encryption(self) -> Option<Vec<Value>> {
+        let Some(path) = self.api_server_argument("encryption-provider-config") else { return Some(Vec::new()) };
+        let file = items(self.kubeadm(), "/files").find(|file| file["path"] == path);
+        let infrastructure = self.of_kind("DCSCluster").next().filter(|_| path == ENCRYPTION.0);
+        file.or(infrastructure)?;
+        let mut contents = Vec::new();
+        if let Some(file) = file {
+            let (name, key) = (text(file, "/contentFrom/secret/name"), text(file, "/contentFrom/secret/key"));
+            let content = if name.is_empty() { Some(text(file, "/content").into()) } else { self.secret(name, key) };
+            contents.extend(match (text(file, "/encoding"), content) {
+                ("", content) | (_, content @ None) => content,
+                ("base64", Some(content)) => Some(STANDARD.decode(content.trim_ascii()).ok()?),
+                _ => return None,
+            });
+        }
+        if let Some(infrastructure) = infrastructure {
+            let generated = format!("{}-encryption-provider", text(self.of_kind("Cluster").next()?, "/metadata/name"));
+            let name = infrastructure["spec"]["encryptionProviderConfigRef"]["name"].as_str();
+            contents.extend(self.secret(name.unwrap_or(&generated), ENCRYPTION.1));
+        }
+        contents.iter().map(|content| serde_saphyr::from_slice(content).ok()).collect()
+    }
+
+    /// Returns a value that changes with everything but the fields that the API server maintains.
+    pub fn digest(self) -> String {
+        let essence = |object: &Value| {
+            let mut object = object.clone();
+            for field in ["resourceVersion", "generation", "managedFields"] {
+                object["metadata"][field] = Value::Null;
+            }
+            object.to_string()
+        };
+        crypto::pki::sha256(self.0.iter().map(essence).collect::<String>().as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn finds_configurations_for_encryption_in_files_and_secrets() {
+        let found = |path: &str, files: Value, secret: &str| {
+            let server = json!({"extraArgs": [{"name": "encryption-provider-config", "value": path}]});
+            let spec = json!({"kubeadmConfigSpec": {"clusterConfiguration": {"apiServer": server}, "files": files}});
+            Objects(&[
+                json!({"kind": "Cluster", "metadata": {"name": "c"}}),
+                json!({"kind": "DCSCluster"}),
+                json!({"kind": "KubeadmControlPlane", "spec": spec}),
+                json!({"kind": "Secret", "metadata": {"name": secret}, "data": {ENCRYPTION.1: STANDARD.encode("secret")}}),
+            ])
+            .encryption()
+        };
+        let (path, generated) = (ENCRYPTION.0, "c-encryption-provider");
+        assert_eq!(
+            found(path, json!([{"path": path, "content": "file"}]), generated),
+            Some(vec![json!("file"), json!("secret")])
+        );
+        assert_eq!(found(path, json!([]), generated), Some(vec![json!("secret")]));
+        assert_eq!(found(path, json!([]), "other"), Some(Vec::new()));
+        assert_eq!(found("/in/the/template", json!([]), generated), None);
+    }
+}

@@ -1,0 +1,114 @@
+//! Finds the objects that an object refers to.
+
+use serde_json::Value;
+
+use super::text;
+
+pub const CORE: &str = "cluster.x-k8s.io";
+pub const ADDONS: &str = "addons.cluster.x-k8s.io";
+pub const IPAM: &str = "ipam.cluster.x-k8s.io";
+const INFRASTRUCTURE: &str = "infrastructure.cluster.x-k8s.io";
+/// The groups whose objects are stored, in addition to Secrets and `ConfigMaps`.
+pub const GROUPS: [&str; 6] =
+    [CORE, ADDONS, IPAM, INFRASTRUCTURE, "bootstrap.cluster.x-k8s.io", "controlplane.cluster.x-k8s.io"];
+
+/// Fields that name an object without its kind: field, group, kind.
+const IMPLIED: [(&str, &str, &str); 9] = [
+    ("secret", "", "Secret"),
+    ("dataSecretName", "", "Secret"),
+    ("secretName", "", "Secret"),
+    ("credentialSecretRef", "", "Secret"),
+    ("encryptionProviderConfigRef", "", "Secret"),
+    ("ipHostPoolRef", INFRASTRUCTURE, "DCSIpHostnamePool"),
+    ("classRef", CORE, "ClusterClass"),
+    ("clusterResourceSetName", ADDONS, "ClusterResourceSet"),
+    ("addressRef", IPAM, "IPAddress"),
+];
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reference {
+    pub group: String,
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+}
+
+impl Reference {
+    pub fn new(group: &str, kind: &str, namespace: &str, name: &str) -> Self {
+        Self { group: group.to_owned(), kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+
+    pub fn to(object: &Value) -> Self {
+        let group = cluster_api::owner::group_of(text(object, "/apiVersion"));
+        Self::new(group, text(object, "/kind"), text(object, "/metadata/namespace"), text(object, "/metadata/name"))
+    }
+}
+
+/// Returns the references of an object of a cluster in `home`. Only a class and its templates may be in another
+/// namespace, so that the author of an object cannot have the Secrets of others stored.
+pub fn of(object: &Value, home: &str) -> Vec<Reference> {
+    let mut found = Vec::new();
+    let namespace = text(object, "/metadata/namespace");
+    walk("spec", &object["spec"], namespace, &mut found);
+    walk("addressRef", &object["status"]["addressRef"], namespace, &mut found);
+    found.retain(|it| {
+        let is_known =
+            GROUPS.contains(&&*it.group) || it.group.is_empty() && ["Secret", "ConfigMap"].contains(&&*it.kind);
+        let is_name = |text: &str| {
+            text.starts_with(char::is_alphanumeric)
+                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
+        };
+        let is_shared = it.kind == "ClusterClass" || it.kind.ends_with("Template");
+        is_known && is_name(&it.name) && is_name(&it.namespace) && (it.namespace == home || is_shared)
+    });
+    found
+}
+
+fn walk(field: &str, value: &Value, namespace: &str, found: &mut Vec<Reference>) {
+    let name = value.as_str().or(value["name"].as_str());
+    if let (Some(kind), Some(name)) = (value["kind"].as_str(), name) {
+        let group = value["apiGroup"].as_str().unwrap_or(cluster_api::owner::group_of(text(value, "/apiVersion")));
+        found.push(Reference::new(group, kind, namespace, name));
+    } else if let (Some((_, group, kind)), Some(name)) = (IMPLIED.iter().find(|it| it.0 == field), name) {
+        let other = value["namespace"].as_str().filter(|other| field == "classRef" && !other.is_empty());
+        found.push(Reference::new(group, kind, other.unwrap_or(namespace), name));
+    }
+    match value {
+        Value::Object(fields) => fields.iter().for_each(|(field, value)| walk(field, value, namespace, found)),
+        Value::Array(items) => items.iter().for_each(|item| walk("", item, namespace, found)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn found(namespace: &str, spec: &Value) -> Vec<String> {
+        let object = json!({"metadata": {"namespace": namespace}, "spec": spec});
+        let mut all: Vec<_> =
+            of(&object, "home").iter().map(|it| format!("{} {}/{}", it.kind, it.namespace, it.name)).collect();
+        all.sort();
+        all
+    }
+
+    #[test]
+    fn follows_references_with_and_without_kind() {
+        let spec = json!({
+            "topology": {"classRef": {"name": "class", "namespace": "shared"}},
+            "infrastructureRef": {"apiGroup": INFRASTRUCTURE, "kind": "DCSCluster", "name": "c"},
+            "files": [{"contentFrom": {"secret": {"name": "file", "key": "k"}}}, {"secret": {"name": "{{ .name }}"}}],
+            "other": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"},
+        });
+        assert_eq!(found("home", &spec), ["ClusterClass shared/class", "DCSCluster home/c", "Secret home/file"]);
+    }
+
+    #[test]
+    fn follows_no_reference_to_a_secret_in_another_namespace() {
+        let reference = json!({"credentialSecretRef": {"name": "s", "namespace": "other"}});
+        assert_eq!(found("home", &reference), ["Secret home/s"]);
+        assert_eq!(found("shared", &reference), [""; 0]);
+    }
+}

@@ -1,0 +1,99 @@
+//! Decides when a snapshot is taken, and which ones are deleted.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use jiff::{SignedDuration, Timestamp, tz::Offset};
+use operations::backup::Keep;
+
+/// Age from which files without an index are not being written any more.
+const ABANDONED: SignedDuration = SignedDuration::from_hours(2);
+
+/// Returns when the next snapshot is due. Each cluster has its own times within the interval, by its `name`, and missed
+/// ones count once. `requests` are times after which a snapshot is wanted.
+pub fn next_snapshot(name: &str, interval: Duration, newest: Option<Timestamp>, requests: &[Timestamp]) -> Timestamp {
+    let Some(newest) = newest else { return Timestamp::UNIX_EPOCH };
+    let interval = interval.as_secs() as i64;
+    let offset = i64::from_str_radix(&crypto::pki::sha256(name.as_bytes())[..12], 16).unwrap_or_default();
+    let next = newest.as_second() + interval - (newest.as_second() - offset).rem_euclid(interval);
+    let scheduled = Timestamp::from_second(next).unwrap_or(Timestamp::MAX);
+    requests.iter().copied().filter(|request| *request > newest).fold(scheduled, Timestamp::min)
+}
+
+/// The times of the snapshots in the store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    /// Those with an index.
+    pub verified: BTreeSet<Timestamp>,
+    /// Those that have files but no index.
+    pub unverified: BTreeSet<Timestamp>,
+}
+
+/// Returns the snapshots to delete. The rules count snapshots and not their age, so nothing expires while no new one
+/// succeeds. Those from the future, after a wrong clock, neither count nor expire.
+pub fn expired(stored: &Stored, keep: Keep, protected: &[Timestamp], now: Timestamp) -> Vec<Timestamp> {
+    let (last, daily) = keep.counts();
+    let verified: Vec<_> = stored.verified.range(..=now).rev().copied().collect();
+    let mut of_days = verified.clone();
+    of_days.dedup_by_key(|time| Offset::UTC.to_datetime(*time).date());
+    of_days.truncate(daily);
+    let old = verified.iter().skip(last).filter(|time| !of_days.contains(time));
+    // A snapshot that could not be verified may still be the best one that a person has.
+    let last_resort = stored.unverified.last().filter(|time| Some(*time) > verified.first());
+    let abandoned = stored.unverified.range(..now - ABANDONED).filter(|time| Some(*time) != last_resort);
+    old.chain(abandoned).filter(|time| !protected.contains(time)).copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    fn at(hour: i64) -> Timestamp {
+        Timestamp::from_second(20_000 * 86_400 + hour * 3600).unwrap()
+    }
+
+    fn deleted(verified: &[i64], unverified: &[i64], (last, daily): (i32, i32), protected: &[i64]) -> Vec<i64> {
+        let times = |hours: &[i64]| hours.iter().copied().map(at).collect::<BTreeSet<_>>();
+        let stored = Stored { verified: times(verified), unverified: times(unverified) };
+        let (keep, protected) = (Keep { last: Some(last), daily: Some(daily) }, Vec::from_iter(times(protected)));
+        expired(&stored, keep, &protected, at(1000)).iter().map(|time| time.duration_since(at(0)).as_hours()).collect()
+    }
+
+    #[test]
+    fn keeps_the_newest_snapshots_and_one_of_each_day() {
+        let hours = [1, 5, 25, 30, 73, 74, 75];
+        assert_eq!(deleted(&hours, &[], (2, 0), &[]), [73, 30, 25, 5, 1]);
+        assert_eq!(deleted(&hours, &[], (2, 2), &[]), [73, 25, 5, 1]);
+        assert_eq!(deleted(&hours, &[], (1, 14), &[25]), [74, 73, 1]);
+        assert_eq!(deleted(&[1], &[], (0, 0), &[]), [0; 0]);
+        assert_eq!(deleted(&[1, 2, 2000], &[], (1, 0), &[]), [1]);
+    }
+
+    #[test]
+    fn keeps_unverified_snapshots_that_are_new_or_the_last_resort() {
+        assert_eq!(deleted(&[10], &[5, 20, 30], (1, 0), &[]), [5, 20]);
+        assert_eq!(deleted(&[40], &[30], (1, 0), &[]), [30]);
+        assert_eq!(deleted(&[1000], &[999], (1, 0), &[]), [0; 0]);
+    }
+
+    #[test]
+    fn serves_a_request_once() {
+        let next = |newest, requests: &[Timestamp]| next_snapshot("n/c", HOUR * 24_000, newest, requests);
+        assert!(next(None, &[]) < at(0));
+        assert_eq!(next(Some(at(1)), &[at(2)]), at(2));
+        assert_eq!(next(Some(at(2)), &[at(2)]), next(Some(at(2)), &[]));
+    }
+
+    #[test]
+    fn spreads_clusters_over_the_interval() {
+        let mut by_minute = [0; 240];
+        for name in (0..500).map(|index| format!("default/cluster-{index}")) {
+            let first = next_snapshot(&name, 4 * HOUR, Some(at(0)), &[]);
+            by_minute[usize::try_from(first.duration_since(at(0)).as_mins()).unwrap() % 240] += 1;
+            // A late snapshot does not move the later ones.
+            assert_eq!(next_snapshot(&name, 4 * HOUR, Some(first + HOUR), &[]), first + 4 * HOUR);
+        }
+        assert!(by_minute.iter().all(|count| *count <= 10), "{by_minute:?}");
+    }
+}

@@ -1,0 +1,95 @@
+//! The user's keys for age.
+//!
+//! Their public halves are never shown. Without one, a writer to the store cannot make a file that a key decrypts, so the
+//! files need no signature.
+
+use std::{
+    io::{self, Read, Write},
+    iter,
+};
+
+use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks, stream::StreamWriter};
+use zeroize::Zeroizing;
+
+/// The first key encrypts, and all decrypt.
+#[derive(Clone)]
+pub struct Key {
+    lines: Zeroizing<Vec<String>>,
+}
+
+fn identities(text: &str) -> io::Result<IdentityFile<NoCallbacks>> {
+    IdentityFile::from_buffer(text.as_bytes())
+}
+
+impl Key {
+    /// Parses a file of `age-keygen`. The error completes a sentence about the file, and does not quote it.
+    pub fn parse(file: &[u8]) -> Result<Self, &'static str> {
+        let text = std::str::from_utf8(file).map_err(|_| "is not text in UTF-8; use the file of age-keygen")?;
+        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        // age-keygen prints the second kind of line beside the file.
+        let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#') && !line.starts_with("Public key:"));
+        let lines = Zeroizing::new(lines.map(str::to_owned).collect::<Vec<_>>());
+        match lines.iter().find(|line| identities(line).is_err()) {
+            Some(line) if line.starts_with("age1") => {
+                Err("has a public key; the line AGE-SECRET-KEY-… is needed, because each snapshot is verified")
+            }
+            None if !lines.is_empty() => Ok(Self { lines }),
+            _ => Err("must have lines AGE-SECRET-KEY-… as age-keygen writes them, without a passphrase"),
+        }
+    }
+
+    /// Returns a value that changes with the keys.
+    pub fn digest(&self) -> String {
+        crypto::pki::sha256(Zeroizing::new(self.lines.concat()).as_bytes())
+    }
+
+    pub fn encrypt<W: Write>(&self, output: W) -> io::Result<StreamWriter<W>> {
+        let first = identities(self.lines.first().map_or("", String::as_str))?;
+        let recipient = first.to_recipients().map_err(io::Error::other)?.pop().ok_or(io::ErrorKind::NotFound)?;
+        let encryptor = Encryptor::with_recipients(iter::once(&*recipient as &dyn age::Recipient));
+        encryptor.map_err(io::Error::other)?.wrap_output(output)
+    }
+
+    /// The error completes a sentence about the file. Damage after its header is an error of the reader.
+    pub fn decrypt<R: Read>(&self, input: R) -> Result<impl Read + use<R>, &'static str> {
+        let all = identities(&Zeroizing::new(self.lines.join("\n"))).ok().and_then(|it| it.into_identities().ok());
+        let all = all.unwrap_or_default();
+        match Decryptor::new(input).and_then(|it| it.decrypt(all.iter().map(|key| &**key as &dyn age::Identity))) {
+            Ok(reader) => Ok(reader),
+            Err(DecryptError::NoMatchingKeys) => Err("is encrypted with another key: add that key to the file of keys"),
+            Err(_) => Err(super::DAMAGED),
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(deprecated, reason = "age-keygen writes these keys")]
+pub mod tests {
+    use age::secrecy::ExposeSecret;
+
+    use super::*;
+
+    pub fn line() -> String {
+        age::x25519::Identity::generate().to_string().expose_secret().to_owned()
+    }
+
+    #[test]
+    fn encrypts_with_the_first_key_and_decrypts_with_all() {
+        let (new, old) = (age::pq::Identity::generate().to_string().expose_secret().to_owned(), line());
+        let both = format!("\u{feff}Public key: age1x\r\n# created\r\n {new} \r\n\r\n{old}");
+        let [both, new, old] = [both, new, old].map(|file| Key::parse(file.as_bytes()).unwrap());
+        let opens = |writer: &Key, reader: &Key| {
+            let file = writer.encrypt(Vec::new()).unwrap().finish().unwrap();
+            reader.decrypt(file.as_slice()).is_ok()
+        };
+        assert!(opens(&old, &both) && opens(&both, &new) && !opens(&both, &old));
+    }
+
+    #[test]
+    fn names_what_is_wrong_with_a_file() {
+        let public = age::x25519::Identity::generate().to_public().to_string();
+        for (file, cause) in [(&*public, "public key"), ("# empty\n", "age-keygen"), (&line()[..40], "age-keygen")] {
+            assert!(Key::parse(file.as_bytes()).err().unwrap().contains(cause));
+        }
+    }
+}

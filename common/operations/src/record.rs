@@ -1,0 +1,134 @@
+//! What the control plane provider and the add-on record in annotations of an [`EtcdRestore`], and read of each other.
+//!
+//! Each record has the UID of its object. In a copy, such as a manifest that was exported and applied again, only the
+//! end of the restore counts: whatever else it would do needs a new plan and a new confirmation.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use crate::{
+    EtcdRestore,
+    restore::{Phase, Plan},
+};
+
+/// Annotation with the [`Progress`].
+pub const PROGRESS: &str = "operations.cluster.x-k8s.io/progress";
+/// Annotation with the [`Source`].
+pub const SOURCE: &str = "operations.cluster.x-k8s.io/source";
+const VERSION: u32 = 1;
+
+/// The confirmed plan and its phase. The control plane provider writes it before the effects of a phase.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Progress {
+    /// The current phase.
+    pub phase: Phase,
+    /// When it began.
+    pub since: Timestamp,
+    /// The plan.
+    pub plan: Plan,
+    /// Name of the Machine that receives the snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
+    /// IDs of the etcd members that a repair keeps, by Machine.
+    #[serde(default)]
+    pub survivors: BTreeMap<String, u64>,
+    /// Addresses of the Machines at the time of the confirmation.
+    #[serde(default)]
+    pub addresses: BTreeMap<String, Vec<IpAddr>>,
+}
+
+/// What the add-on has found and done.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Source {
+    /// Time of the snapshot, which was verified for this restore.
+    pub time: Timestamp,
+    /// Its version of Kubernetes.
+    pub kubernetes: String,
+    /// Its version of etcd.
+    pub etcd: String,
+    /// Workers whose Nodes it does not have.
+    #[serde(default)]
+    pub new_workers: Vec<String>,
+    /// UID of the Machine that has answered as the receiver.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receiver: Option<String>,
+    /// Name of the snapshot of the data that the restore replaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub safety_snapshot: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Envelope<T> {
+    version: u32,
+    uid: String,
+    record: T,
+}
+
+impl EtcdRestore {
+    /// Returns the progress, or `None` before the confirmation.
+    pub fn progress(&self) -> Option<Progress> {
+        let (progress, is_own): (Progress, _) = self.read(PROGRESS)?;
+        (is_own || progress.phase.is_final()).then_some(progress)
+    }
+
+    /// Returns the phase according to the record.
+    pub fn phase(&self) -> Phase {
+        self.progress().map_or(Phase::Planning, |progress| progress.phase)
+    }
+
+    /// Whether the restore was confirmed and has not ended.
+    pub fn is_running(&self) -> bool {
+        self.progress().is_some_and(|progress| !progress.phase.is_final())
+    }
+
+    /// Returns what the add-on has recorded.
+    pub fn source(&self) -> Option<Source> {
+        self.read(SOURCE).and_then(|(source, is_own)| is_own.then_some(source))
+    }
+
+    /// Returns the names of the snapshots that this restore names or has taken.
+    pub fn snapshots(&self) -> impl Iterator<Item = String> + use<> {
+        let safety = self.read::<Source>(SOURCE).and_then(|(source, _)| source.safety_snapshot);
+        self.spec.snapshot.clone().into_iter().chain(safety)
+    }
+
+    /// Returns the merge patch that writes a record to an annotation.
+    pub fn recording(&self, annotation: &str, record: &impl Serialize) -> Value {
+        let uid = self.uid().unwrap_or_default();
+        let text = json!(Envelope { version: VERSION, uid, record }).to_string();
+        json!({"metadata": {"uid": self.uid(), "annotations": {annotation: text}}})
+    }
+
+    fn read<T: DeserializeOwned>(&self, annotation: &str) -> Option<(T, bool)> {
+        let envelope: Envelope<T> = serde_json::from_str(self.annotations().get(annotation)?).ok()?;
+        (envelope.version == VERSION).then(|| (envelope.record, Some(envelope.uid) == self.uid()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A record of version 1.
+    const STORED: &str = r#"{"version":1,"uid":"first","record":{"phase":"Fencing","since":"2027-01-31T03:00:00Z",
+        "plan":{"id":"plan-1","survivor":"a","delete":["b"],"safetySnapshot":false},
+        "survivors":{"a":18446744073709551615},"addresses":{"b":["10.0.0.2"]}}}"#;
+
+    fn restore(uid: &str, record: &str) -> EtcdRestore {
+        let metadata = json!({"name": "r", "uid": uid, "annotations": {PROGRESS: record}});
+        serde_json::from_value(json!({"metadata": metadata, "spec": {"clusterName": "c"}})).unwrap()
+    }
+
+    #[test]
+    fn continues_only_the_object_that_was_confirmed() {
+        assert_eq!(restore("first", STORED).progress().unwrap().survivors["a"], u64::MAX);
+        assert_eq!(restore("copy", STORED).phase(), Phase::Planning);
+        assert_eq!(restore("copy", &STORED.replace("Fencing", "Completed")).phase(), Phase::Completed);
+    }
+}

@@ -1,0 +1,172 @@
+//! Makes the plan of a restore or a repair, and starts it when it is confirmed.
+
+use std::collections::BTreeMap;
+
+use cluster_api::version::Version;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operations::{
+    record::Progress,
+    restore::{Phase, Plan, reason},
+};
+use serde_json::json;
+
+use super::{Decision, Facts, Probe, ProbedMember, RestoreFacts, Step};
+
+/// A kubelet restarts an etcd without a quorum, with pauses of up to five minutes.
+const RESTART_TIME: SignedDuration = SignedDuration::from_mins(10);
+
+/// Reason and message of an obstacle.
+type Obstacle = (&'static str, String);
+
+pub(super) fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
+    let is_repair = restore.spec.snapshot.is_none();
+    let mut progress = Progress {
+        phase: if is_repair { Phase::Fencing } else { Phase::Preparing },
+        since: facts.now,
+        plan: Plan::default(),
+        machine: None,
+        survivors: voters(restore).filter(|_| is_repair).map(|(name, member)| (name.clone(), member.id)).collect(),
+        addresses: restore.addresses.clone(),
+    };
+    if is_repair && restore.running.is_none() && has_quorum(facts, restore) {
+        if restore.spec.confirm.is_none() {
+            return Decision::waiting(None, reason::BLOCKED, "etcd has a quorum, so there is nothing to repair");
+        }
+        progress.phase = Phase::Aborted;
+        return Decision { step: Some(Step::Record(progress.clone())), ..Decision::ended(&progress) };
+    }
+    progress.plan = match plan(facts, restore) {
+        Ok(plan) => identified(plan, restore, facts.now),
+        Err((reason, message)) => return Decision::waiting(None, reason, message),
+    };
+    let id = &progress.plan.id;
+    let mut message = match &restore.spec.confirm {
+        Some(confirmed) if confirmed == id => return Decision::entering(progress.phase, &progress, facts.now),
+        Some(_) => format!("spec.confirm is not the ID of the current plan: read status.plan, and set it to {id}"),
+        None => format!("Read status.plan, and set spec.confirm to {id}"),
+    };
+    if let Some((name, _)) = voters(restore).next().filter(|_| !is_repair) {
+        message.push_str(&format!(". etcd on Machine {name} still runs: a repair would keep its newer data"));
+    }
+    Decision { plan: Some(progress.plan), ..Decision::waiting(None, reason::CONFIRMATION_REQUIRED, message) }
+}
+
+fn voters(restore: &RestoreFacts) -> impl Iterator<Item = (&String, &ProbedMember)> {
+    restore.probes.iter().filter_map(|(name, probe)| Some((name, probe.voter()?)))
+}
+
+fn has_quorum(facts: &Facts, restore: &RestoreFacts) -> bool {
+    let answering: Vec<_> = voters(restore).map(|(_, member)| member.id).collect();
+    facts.etcd.view().is_some() || voters(restore).any(|(_, member)| member.has_quorum(&answering))
+}
+
+fn blocked<T>(message: impl Into<String>) -> Result<T, Obstacle> {
+    Err((reason::BLOCKED, message.into()))
+}
+
+fn plan(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
+    if let Some(other) = &restore.running {
+        return blocked(format!("EtcdRestore {other} runs: wait for its end, or delete it"));
+    }
+    if !facts.managed_etcd() {
+        return blocked("The cluster has an external etcd: restore it with its own tools");
+    }
+    if !facts.certificates_available {
+        return blocked("Secrets with certificates of the cluster do not exist: `basalt-backup export` has copies");
+    }
+    if let Some(name) = restore.spec.assume_off.iter().find(|name| facts.machine(name).is_none()) {
+        return blocked(format!("spec.assumeOff has {name}, which is not a control plane Machine of the cluster"));
+    }
+    let plan = if restore.spec.snapshot.is_some() { from_snapshot(facts, restore) } else { repair(facts, restore) }?;
+    restore.retention(&plan.delete).map_or(Ok(plan), blocked)
+}
+
+fn from_snapshot(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
+    let is_ready = restore.source_state.as_ref().is_some_and(|state| state.status == "True");
+    let source = restore.source.as_ref().filter(|_| is_ready).ok_or_else(|| restore.source_wait())?;
+    for (program, version, target, field) in [
+        ("Kubernetes", &source.kubernetes, restore.version, "spec.version"),
+        ("etcd", &source.etcd, facts.etcd_target.minor, "etcd.local.imageTag"),
+    ] {
+        let Some((major, minor)) = target else { continue };
+        let stored = version.parse().ok().map(|version: Version| version.minor());
+        if stored.is_none_or(|stored| stored.0 != major || stored.1 > minor || stored.1 + 1 < minor) {
+            return blocked(format!(
+                "The snapshot is of {program} {version}, and a new Machine would run {major}.{minor}, which must be the \
+                 same minor version or the next: choose another snapshot, or change {field} of the control plane"
+            ));
+        }
+    }
+    Ok(Plan {
+        delete: facts.machines.iter().map(|machine| machine.name.clone()).collect(),
+        replace_workers: source.new_workers.clone(),
+        data_time: Some(Time(source.time)),
+        safety_snapshot: facts.etcd.view().is_some(),
+        ..Plan::default()
+    })
+}
+
+fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
+    for (name, probe) in &restore.probes {
+        let may_have_vm = facts.machine(name).is_some_and(|it| it.deleting.is_none() && it.may_hold_data());
+        match probe {
+            Probe::Unusable(reason) => return blocked(format!("Machine {name} cannot be used: {reason}")),
+            Probe::NoAddress if may_have_vm && !restore.spec.assume_off.contains(name) => {
+                return blocked(format!(
+                    "Machine {name} reports no address, so its etcd may still run: if its VM does not, add the Machine \
+                     to spec.assumeOff"
+                ));
+            }
+            Probe::OnlyKubelet(since) if facts.now.duration_since(*since) < RESTART_TIME => {
+                let until = (*since + RESTART_TIME).strftime("%H:%M:%S");
+                let message = format!(
+                    "Machine {name} runs, but port 2380 of its etcd does not answer: waiting until {until} UTC for a \
+                     restart. Open the port if a firewall blocks it, or power off the VM if its data is lost"
+                );
+                return Err((reason::IN_PROGRESS, message));
+            }
+            _ => {}
+        }
+    }
+    let mut logs = BTreeMap::new();
+    for (name, member) in voters(restore) {
+        if facts.machine(name).is_some_and(|machine| machine.deleting.is_some()) {
+            return blocked(format!(
+                "Machine {name} has the data of a survivor, but is being deleted: start the other VMs, or restore a \
+                 snapshot"
+            ));
+        }
+        let Some(log) = member.log else {
+            let message = format!(
+                "etcd on Machine {name} has a leader that does not answer here: open port 2380 of all control plane \
+                 machines to the management cluster"
+            );
+            return Err((reason::IN_PROGRESS, message));
+        };
+        logs.insert(name, log);
+    }
+    let Some((survivor, _)) = logs.iter().max_by_key(|(_, log)| **log) else {
+        return blocked(
+            "No member of etcd answers: start the VMs, open their ports 2379 and 2380 to the management cluster, or \
+             restore a snapshot",
+        );
+    };
+    let lost = facts.machines.iter().map(|machine| &machine.name).filter(|name| !logs.contains_key(name));
+    Ok(Plan { survivor: Some((*survivor).clone()), delete: lost.cloned().collect(), ..Plan::default() })
+}
+
+/// Gives a plan its ID. It keeps the one in the status as long as it does not change. Otherwise the time is part of the
+/// ID, so that a confirmation that came too late does not start an equal plan in a later emergency.
+fn identified(plan: Plan, restore: &RestoreFacts, now: Timestamp) -> Plan {
+    let made_at = |time: Option<Time>| {
+        let plan = Plan { made_at: time, ..plan.clone() };
+        let digest = crypto::pki::sha256(json!([restore.uid, plan]).to_string().as_bytes());
+        // With the prefix, YAML never reads the ID as a number.
+        Plan { id: format!("plan-{}", &digest[..10]), ..plan }
+    };
+    let shown = restore.shown.as_ref();
+    let unchanged =
+        shown.map(|shown| made_at(shown.made_at.clone())).filter(|plan| Some(&plan.id) == shown.map(|it| &it.id));
+    unchanged.unwrap_or_else(|| made_at(Some(Time(Timestamp::from_second(now.as_second()).unwrap_or(now)))))
+}

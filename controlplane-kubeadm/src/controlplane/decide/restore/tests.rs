@@ -1,0 +1,132 @@
+use cluster_api::conditions::{ConditionUpdate, update_conditions};
+use jiff::ToSpan;
+
+use super::{super::tests::settled, *};
+use crate::workload::EtcdState;
+
+fn unreachable(count: usize) -> Facts {
+    Facts { etcd: EtcdState::Unknown("timeout".to_owned()), nodes: Err("timeout".to_owned()), ..settled(count) }
+}
+
+/// A repair of `m1` to `m<count>`, of which the first answer with logs of these terms and indexes.
+fn repair(count: u64, logs: &[(u64, u64)]) -> RestoreFacts {
+    let probe = |id: u64| match logs.get(usize::try_from(id).unwrap() - 1) {
+        Some(&(term, index)) => {
+            let (address, log) = ([192, 0, 2, 1].into(), Some(LogPosition { term, index }));
+            Probe::Member(ProbedMember { address, id, voters: (1..=count).collect(), log })
+        }
+        None => Probe::Silent,
+    };
+    RestoreFacts { probes: (1..=count).map(|id| (format!("m{id}"), probe(id))).collect(), ..RestoreFacts::default() }
+}
+
+fn from_snapshot(kubernetes: &str) -> RestoreFacts {
+    let ready =
+        update_conditions(&[], vec![ConditionUpdate::new_true("SnapshotReady", "Ready")], None, Timestamp::now());
+    RestoreFacts {
+        spec: EtcdRestoreSpec { snapshot: Some("s".to_owned()), ..EtcdRestoreSpec::default() },
+        source: Some(Source { kubernetes: kubernetes.to_owned(), ..Source::default() }),
+        source_state: ready.into_iter().next(),
+        version: Some((1, 36)),
+        ..RestoreFacts::default()
+    }
+}
+
+/// Shows the plan, and copies its ID to the spec.
+fn confirmed(facts: &Facts, mut restore: RestoreFacts) -> RestoreFacts {
+    restore.shown = next(facts, &restore).plan;
+    restore.spec.confirm = restore.shown.as_ref().map(|plan| plan.id.clone());
+    restore
+}
+
+fn started(facts: &Facts, restore: RestoreFacts) -> RestoreFacts {
+    let restore = confirmed(facts, restore);
+    let Some(Step::Record(progress)) = next(facts, &restore).step else { panic!("it does not start") };
+    RestoreFacts { progress: Some(progress), ..restore }
+}
+
+#[track_caller]
+fn assert_waits(facts: &Facts, restore: &RestoreFacts, text: &str) {
+    let decision = next(facts, restore);
+    assert!(decision.step.is_none() && decision.message.contains(text), "{decision:?}");
+}
+
+#[test]
+fn repairs_from_the_newest_log_and_keeps_all_survivors() {
+    let plan = next(&unreachable(5), &repair(5, &[(2, 90), (3, 80)])).plan.unwrap();
+    assert_eq!((plan.survivor.unwrap(), plan.delete), ("m2".to_owned(), ["m3", "m4", "m5"].map(String::from).to_vec()));
+}
+
+#[test]
+fn names_what_prevents_a_repair() {
+    let facts = unreachable(3);
+    let with = |name: &str, probe| {
+        let mut restore = repair(3, &[(1, 1)]);
+        restore.probes.insert(name.to_owned(), probe);
+        restore
+    };
+    assert_waits(&settled(3), &RestoreFacts::default(), "nothing to repair");
+    assert_waits(&facts, &repair(3, &[(1, 1), (1, 1)]), "nothing to repair");
+    assert_waits(&facts, &repair(3, &[]), "No member of etcd answers");
+    assert_waits(&facts, &with("m2", Probe::Unusable("port closed".to_owned())), "port closed");
+    assert_waits(&facts, &with("m2", Probe::NoAddress), "reports no address");
+    assert_waits(&facts, &with("m2", Probe::OnlyKubelet(facts.now - 9.minutes())), "for a restart");
+    assert_waits(&facts, &with("m2", Probe::OnlyKubelet(facts.now - 10.minutes())), "spec.confirm");
+    let led = ProbedMember { log: None, ..repair(3, &[(1, 1)]).probes["m1"].voter().unwrap().clone() };
+    assert_waits(&facts, &with("m1", Probe::Member(led)), "has a leader");
+    assert_waits(&facts, &RestoreFacts { retained: vec!["m3".to_owned()], ..repair(3, &[(1, 1)]) }, "is retained");
+    assert_waits(&facts, &RestoreFacts { running: Some("other".to_owned()), ..repair(3, &[(1, 1)]) }, "other runs");
+    assert_waits(&Facts { etcd: EtcdState::External, ..facts }, &RestoreFacts::default(), "external etcd");
+}
+
+#[test]
+fn aborts_a_confirmed_repair_if_the_quorum_has_returned() {
+    let restore = RestoreFacts { probes: BTreeMap::new(), ..confirmed(&unreachable(3), repair(3, &[(1, 1)])) };
+    assert_eq!(next(&settled(3), &restore).phase, Phase::Aborted);
+}
+
+#[test]
+fn accepts_snapshots_of_the_same_minor_version_or_the_one_before() {
+    for (version, is_accepted) in [("v1.34.9", false), ("v1.35.0", true), ("v1.36.8", true), ("v1.37.0", false)] {
+        assert_eq!(next(&settled(3), &from_snapshot(version)).plan.is_some(), is_accepted, "{version}");
+    }
+}
+
+#[test]
+fn confirmation_holds_only_for_its_object_and_while_its_plan_lasts() {
+    let (facts, later) = (settled(3), Facts { now: settled(3).now + 1.hour(), ..settled(3) });
+    let restore = confirmed(&facts, from_snapshot("v1.36.8"));
+    assert_eq!(next(&later, &restore).phase, Phase::Preparing);
+    assert_waits(&facts, &RestoreFacts { uid: "copy".to_owned(), ..restore.clone() }, "not the ID");
+    assert_waits(&settled(5), &restore, "not the ID");
+    // The plan changes, and is equal again later.
+    let changed = RestoreFacts { shown: next(&unreachable(3), &restore).plan, ..restore };
+    assert_waits(&later, &changed, "not the ID");
+}
+
+#[test]
+fn stands_in_only_after_the_lost_vms_are_deleted_or_off() {
+    let mut facts = unreachable(3);
+    let mut restore = started(&facts, repair(3, &[(1, 1)]));
+    assert_eq!(next(&facts, &restore).step, Some(Step::Fence(vec!["m2".to_owned(), "m3".to_owned()])));
+    facts.machines.pop();
+    facts.machines[1].deleting = Some(facts.now);
+    assert_eq!(next(&facts, &restore).step, Some(Step::Fence(vec!["m2".to_owned()])));
+    facts.machines[1].annotations = [(cluster_api::labels::EXCLUDE_DRAINING.to_owned(), String::new())].into();
+    assert_waits(&facts, &restore, "Waiting for the deletion of m2");
+    restore.spec.assume_off.push("m2".to_owned());
+    assert_eq!(next(&facts, &restore).phase, Phase::Repairing);
+    restore.probes.insert("m2".to_owned(), Probe::OnlyKubelet(facts.now));
+    assert_waits(&facts, &restore, "m2 still answers");
+    assert_waits(&unreachable(4), &restore, "m4 is not part of the plan");
+}
+
+#[test]
+fn deletes_the_new_machine_of_a_deleted_restore_only_before_it_may_have_data() {
+    let mut restore = RestoreFacts { is_deleted: true, ..started(&settled(1), from_snapshot("v1.36.8")) };
+    for (phase, step) in [(Phase::Fencing, Step::Fence(vec!["m2".to_owned()])), (Phase::Loading, Step::Release)] {
+        restore.progress =
+            restore.progress.map(|progress| Progress { phase, machine: Some("m2".to_owned()), ..progress });
+        assert_eq!(next(&settled(2), &restore).step, Some(step));
+    }
+}

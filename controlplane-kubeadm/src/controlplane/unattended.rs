@@ -1,0 +1,78 @@
+//! The controller of `EtcdRestore` objects. It gives them their owner, and reports those that no control plane
+//! reconciles.
+
+use cluster_api::{paused, v1beta2::Cluster};
+use kube::ResourceExt;
+use manager::{Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock};
+use operations::restore::reason;
+
+use super::{
+    act,
+    decide::restore::Decision,
+    observe::{BY_CLUSTER, Caches, cluster_of, control_plane_of_cluster},
+};
+use crate::api::v1beta2::KubeadmControlPlane;
+
+struct RestoreReconciler {
+    caches: Caches,
+    writer: Writer,
+    clock: std::sync::Arc<dyn Clock>,
+}
+
+pub(super) fn register(manager: &mut Manager, caches: &Caches) {
+    let reconciler = RestoreReconciler { caches: caches.clone(), writer: manager.writer(), clock: manager.clock() };
+    let (of_cluster, all) = (caches.restores.clone(), caches.restores.clone());
+    manager
+        .controller("etcdrestore", &caches.restores, reconciler, 1)
+        .watches(&caches.clusters, move |old, new| {
+            let key = new.or(old).map(|cluster| ObjectKey::of(cluster).to_string()).unwrap_or_default();
+            of_cluster.by_index(BY_CLUSTER, &key).iter().map(|restore| ObjectKey::of(&**restore)).collect()
+        })
+        .watches(&caches.control_planes, move |old, new| {
+            let has_changed = old.map(ResourceExt::annotations) != new.map(ResourceExt::annotations)
+                || old.map(|it| &it.metadata.deletion_timestamp) != new.map(|it| &it.metadata.deletion_timestamp);
+            all.all().iter().filter(|_| has_changed).map(|restore| ObjectKey::of(&**restore)).collect()
+        });
+}
+
+/// Returns why no control plane reconciles the restores of a cluster.
+fn obstacle(name: &str, cluster: Option<&Cluster>, control_plane: Option<&KubeadmControlPlane>) -> Option<String> {
+    let Some(cluster) = cluster else {
+        return Some(format!("Cluster {name} does not exist in this namespace: check spec.clusterName"));
+    };
+    let state = match control_plane {
+        _ if cluster.is_deleting() => "is being deleted",
+        None => "has no KubeadmControlPlane",
+        Some(found) if found.metadata.deletion_timestamp.is_some() => "has a control plane that is being deleted",
+        Some(found) if paused::is_paused(Some(cluster), &found.metadata) => "or its control plane is paused: resume it",
+        Some(_) if !cluster.is_infrastructure_provisioned() => "waits for its infrastructure",
+        Some(_) => return None,
+    };
+    Some(format!("Cluster {name} {state}"))
+}
+
+impl Reconciler for RestoreReconciler {
+    async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
+        let Some(restore) = self.caches.restores.get(key) else { return Ok(Outcome::AwaitChange) };
+        let cluster = self.caches.clusters.get(&cluster_of(&restore));
+        let control_plane = cluster.as_deref().and_then(control_plane_of_cluster);
+        let control_plane = control_plane.and_then(|key| self.caches.control_planes.get(&key));
+        let obstacle = obstacle(&restore.spec.cluster_name, cluster.as_deref(), control_plane.as_deref());
+        let is_deleted = restore.metadata.deletion_timestamp.is_some();
+        if let Some(cluster) = cluster.filter(|_| !is_deleted && obstacle.is_none()) {
+            if act::own_restore(&self.writer, &restore, &cluster).await? {
+                return Ok(Outcome::AwaitChange);
+            }
+        }
+        if !restore.is_running() || is_deleted && obstacle.is_some() {
+            act::release_restore(&self.writer, &restore).await?;
+        }
+        let decision = match (restore.progress(), obstacle) {
+            (Some(progress), _) if progress.phase.is_final() => Decision::ended(&progress),
+            (progress, Some(obstacle)) => Decision::waiting(progress.as_ref(), reason::BLOCKED, obstacle),
+            (_, None) => return Ok(Outcome::AwaitChange),
+        };
+        act::write_restore_status(&self.writer, &restore, &decision, self.clock.now()).await?;
+        Ok(Outcome::AwaitChange)
+    }
+}

@@ -1,0 +1,28 @@
+//! Deletes the Nodes that core Cluster API could not delete with their Machines, or that a restore has brought back.
+
+use k8s_openapi::api::core::v1::Node;
+use kube::{
+    Api, ResourceExt,
+    api::{DeleteParams, ListParams, Preconditions},
+};
+use manager::workload::WorkloadClient;
+
+use super::{Error, read::with_timeout};
+
+/// Annotation in which core Cluster API records the Machine of a Node.
+const MACHINE: &str = "cluster.x-k8s.io/machine";
+
+/// Deletes the Nodes that belonged to a Machine which is not in `machines`. Nodes that never had one are kept.
+pub async fn delete_nodes_without_machine(client: &WorkloadClient, machines: &[String]) -> Result<(), Error> {
+    let api: Api<Node> = Api::all(client.client().clone());
+    for node in with_timeout(async { Ok(api.list_metadata(&ListParams::default()).await?) }).await? {
+        if node.annotations().get(MACHINE).is_some_and(|machine| !machines.contains(machine)) {
+            let preconditions = Some(Preconditions { uid: node.uid(), resource_version: None });
+            match api.delete(&node.name_any(), &DeleteParams { preconditions, ..DeleteParams::default() }).await {
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                deleted => _ = deleted?,
+            }
+        }
+    }
+    Ok(())
+}

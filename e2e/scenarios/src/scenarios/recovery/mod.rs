@@ -1,0 +1,199 @@
+//! Backups, restores and repairs on real nodes, with the commands of the manual.
+
+mod user;
+
+use std::{collections::BTreeSet, fs, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use reqwest::Method;
+use serde_json::{Value, json};
+use tokio::process::Command;
+use xtask::progress::Progress;
+
+use self::user::User;
+use super::{
+    clusterctl,
+    steps::{self, run_on},
+    workload::{self, Kubectl},
+};
+use crate::{
+    cluster::Shape, crash_points::CrashPoint, environment::Environment, flavor, invariants, process::Process, wait,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(180);
+/// Effects of the control plane provider that a recovery reaches.
+const RESTORE_EFFECTS: [&str; 6] =
+    ["own-restore", "record-restore", "fence-machine", "repair-quorum", "delete-nodes", "write-restore-status"];
+
+/// A cluster of three loses two control plane VMs and is repaired, and then loses the last one and is restored. The pods
+/// of its workers run all the time.
+pub async fn repair_and_restore(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    let mut user = User::new(environment, shape, progress)?;
+    user.install(environment).await?;
+    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "folder: ").await?;
+    write(environment, shape, "before").await?;
+    user.follow(environment, "basalt backups").await?;
+    let snapshot = newest_snapshot(environment, &user).await?;
+    write(environment, shape, "after").await?;
+    let pods = containers(environment, shape).await?;
+
+    // Only the soak scenario takes the time to scale up again.
+    lose_vms(environment, &user, 1).await?;
+    user.shape.control_plane = 1;
+    let patch = json!({"spec": {"replicas": 1, "rollout": {"strategy": {"rollingUpdate": {"maxSurge": 1}}}}});
+    let scale = format!("kubectl patch kubeadmcontrolplane {}-kcp --type merge --patch '{patch}'", shape.name);
+    user.run(environment, &scale).await?;
+    user.follow(environment, "--repair").await?;
+    expect(environment, shape, &["after", "before"]).await?;
+
+    lose_vms(environment, &user, 0).await?;
+    // The repair was followed by a newer snapshot.
+    user.values.push(("latest", snapshot));
+    user.follow(environment, "--snapshot latest").await?;
+    expect(environment, shape, &["before"]).await?;
+    steps::available(environment, &user.shape, progress).await?;
+    steps::nodes_ready(environment, &user.shape, progress).await?;
+    let after = containers(environment, shape).await?;
+    ensure!(pods.is_subset(&after) && !pods.is_empty(), "the containers {pods:?} of the workers became {after:?}");
+    invariants::hold(environment, &user.shape).await
+}
+
+/// A healthy cluster returns twice to a snapshot in S3, scales up, is repaired, and loses its management cluster. The
+/// processes crash at each effect.
+pub async fn with_crashes(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    let mut objects = shape.objects()?;
+    // Without this file, the provider generates the encryption key.
+    for files in flavor::kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array_mut()) {
+        files.retain(|file| file["path"] != "/etc/kubernetes/encryption-provider.conf");
+    }
+    steps::apply_as_user(environment, &objects).await?;
+    steps::available(environment, shape, progress).await?;
+    let mut user = User::new(environment, shape, progress)?;
+    let _minio = start_minio(environment, &mut user)?;
+    user.install(environment).await?;
+    let effects = backup::controllers::EFFECTS.iter().copied().filter(|effect| *effect != "delete-objects");
+    environment.crash_points.arm(&CrashPoint::of(effects.chain(RESTORE_EFFECTS)).collect::<Vec<_>>())?;
+    write(environment, shape, "before").await?;
+    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "s3:").await?;
+    let snapshot = newest_snapshot(environment, &user).await?;
+
+    // Each rollback replaces the second worker, which the snapshot does not know.
+    steps::scale(environment, &mut user.shape, 1, 2, progress).await?;
+    for _ in 0..2 {
+        write(environment, shape, "after").await?;
+        let before = revision(environment, shape).await?;
+        let output =
+            user.run(environment, &format!("kubectl basalt restore {} --snapshot {snapshot}", shape.name)).await?;
+        ensure!(output.contains("REPLACED") && output.contains("  SAVED"), "the plan is\n{output}");
+        expect(environment, shape, &["before"]).await?;
+        ensure!(revision(environment, shape).await? > before, "the revision has gone backwards");
+        steps::available(environment, &user.shape, progress).await?;
+        steps::nodes_ready(environment, &user.shape, progress).await?;
+    }
+    steps::scale(environment, &mut user.shape, 3, 1, progress).await?;
+    let keep = r#"--type merge --patch '{"spec": {"keep": {"last": 1, "daily": 0}}}'"#;
+    user.run(environment, &format!("kubectl patch etcdbackup {} {keep}", shape.name)).await?;
+
+    write(environment, shape, "after").await?;
+    let survivor = lose_vms(environment, &user, 1).await?.context("there is no survivor")?;
+    run_on(environment, shape, &survivor, "pkill -KILL -x etcd").await?;
+    user.follow(environment, "--repair").await?;
+    expect(environment, shape, &["after", "before"]).await?;
+    steps::available(environment, &user.shape, progress).await?;
+    workload::check_etcd_members(environment, &user.shape).await?;
+    invariants::hold(environment, &user.shape).await?;
+    let unreached = environment.disarm().await?;
+    ensure!(unreached.is_empty(), "no process reached these crash points: {unreached:?}");
+
+    take_over(environment, &user).await?;
+    steps::delete(environment, &user.shape, progress).await
+}
+
+/// A new management cluster takes the cluster over with the store and the key. Only marks change at the site.
+async fn take_over(environment: &mut Environment, user: &User<'_>) -> Result<()> {
+    let shape = &user.shape;
+    steps::media_deleted(environment, shape).await?;
+    // The objects are stored within a minute.
+    tokio::time::sleep(Duration::from_secs(45)).await;
+    let before = clusterctl::resources(environment, shape).await?;
+    environment.lose_management_cluster().await?;
+    user.install(environment).await?;
+    let output = user.follow(environment, "basalt-backup export").await?;
+    ensure!(output.contains("Each Node has its Machine"), "the export has not compared them:\n{output}");
+    steps::available(environment, shape, user.progress).await?;
+    clusterctl::only_marks_changed(environment, shape, &before).await?;
+    user.follow(environment, "basalt backups").await?;
+    invariants::hold(environment, shape).await
+}
+
+fn start_minio(environment: &Environment, user: &mut User<'_>) -> Result<Process> {
+    const ADDRESS: &str = "127.0.0.1:9000";
+    let data = environment.dir.join("minio");
+    fs::create_dir_all(data.join("backups"))?;
+    let mut minio = Command::new("minio");
+    minio.args(["server", "--quiet", "--address", ADDRESS]).arg(&data).env("HOME", &environment.dir);
+    minio.envs([("MINIO_ROOT_USER", "tester"), ("MINIO_ROOT_PASSWORD", "canary-of-the-store")]);
+    minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+    let values = [
+        ("https://s3.example.com", &*format!("http://{ADDRESS}")),
+        ("=ID", "=tester"),
+        ("=SECRET", "=canary-of-the-store"),
+    ]
+    .map(|(text, value)| (text, value.to_owned()));
+    user.values.extend(values);
+    Process::start("minio", &mut minio, environment.logs())
+}
+
+/// Waits until the backup has no problem, and returns the name of its newest snapshot.
+async fn newest_snapshot(environment: &mut Environment, user: &User<'_>) -> Result<String> {
+    let command = format!("until kubectl basalt backups {} > listed; do sleep 2; done; cat listed", user.shape.name);
+    let listed = user.run(environment, &command).await?;
+    Ok(listed.lines().nth(2).and_then(|row| row.split_whitespace().next()).context("no snapshot is listed")?.to_owned())
+}
+
+/// Deletes all control plane VMs at the site but some, and returns the name of one that is left.
+async fn lose_vms(environment: &Environment, user: &User<'_>, left: usize) -> Result<Option<String>> {
+    let vms = steps::vms(environment, &user.shape).await?;
+    let names: Vec<_> = vms.iter().filter_map(|vm| vm["name"].as_str()).filter(|name| name.contains("-cp-")).collect();
+    for name in &names[left..] {
+        environment.site.request(Method::DELETE, &format!("vms/{name}"), &json!({})).await?;
+    }
+    Ok(names[..left].first().map(|name| (*name).to_owned()))
+}
+
+/// Creates a Secret, which is encrypted in etcd.
+async fn write(environment: &Environment, shape: &Shape, name: &str) -> Result<()> {
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "labels": {"written": ""}}});
+    let kubectl = Kubectl::new(environment, shape).await?;
+    kubectl.run(&["create", "--filename=-"], Some(secret.to_string().as_bytes())).await.map(drop)
+}
+
+/// Checks that the cluster has exactly these of the Secrets of [`write`].
+async fn expect(environment: &Environment, shape: &Shape, names: &[&str]) -> Result<()> {
+    let kubectl = Kubectl::new(environment, shape).await?;
+    let get =
+        ["get", "secrets", "--selector=written", "--request-timeout=5s", "--output=jsonpath={.items[*].metadata.name}"];
+    let found =
+        wait::until(TIMEOUT, async || Ok(kubectl.run(&get, None).await.map_err(|error| error.to_string()))).await?;
+    ensure!(found == names.join(" "), "the cluster has the Secrets {found:?}, and not {names:?}");
+    Ok(())
+}
+
+async fn revision(environment: &Environment, shape: &Shape) -> Result<u64> {
+    let listed =
+        Kubectl::new(environment, shape).await?.run(&["get", "--raw=/api/v1/namespaces?limit=1"], None).await?;
+    Ok(serde_json::from_str::<Value>(&listed)?["metadata"]["resourceVersion"].as_str().unwrap_or_default().parse()?)
+}
+
+/// Returns the IDs of the containers that run on the workers.
+async fn containers(environment: &Environment, shape: &Shape) -> Result<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    for number in 1..=shape.workers {
+        let list = "ctr --namespace k8s.io tasks list | grep RUNNING";
+        let tasks = run_on(environment, shape, &format!("{}-worker-{number}", shape.name), list).await?;
+        found.extend(tasks.lines().filter_map(|line| Some(line.split(' ').next()?.to_owned())));
+    }
+    Ok(found)
+}

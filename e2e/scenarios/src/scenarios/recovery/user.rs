@@ -1,0 +1,98 @@
+//! A user who runs the commands of the manual for backups and restores.
+
+use std::{
+    env, fs,
+    os::unix::fs::symlink,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use tokio::process::Command;
+use xtask::{paths, progress::Progress, toolchain::etcd};
+
+use super::super::manual;
+use crate::{
+    cluster::Shape,
+    environment::{Environment, Setup},
+    process::Process,
+    providers::BACKUP,
+    wait,
+};
+
+/// Timeout for the commands of a block.
+const TIMEOUT: Duration = Duration::from_secs(900);
+const PAGES: [&str; 2] = ["docs/backup.md", "docs/runbooks.md"];
+
+pub struct User<'a> {
+    pub shape: Shape,
+    pub progress: &'a Progress,
+    /// What the user replaces in the commands.
+    pub values: Vec<(&'static str, String)>,
+    dir: PathBuf,
+}
+
+impl<'a> User<'a> {
+    pub fn new(environment: &Environment, shape: &Shape, progress: &'a Progress) -> Result<Self> {
+        let dir = environment.dir.join(format!("user-{}", shape.name));
+        fs::create_dir_all(&dir)?;
+        let values = vec![
+            ("default/prod", format!("{}/prod", shape.namespace)),
+            ("prod", shape.name.clone()),
+            ("target/releases", environment.dir.join("releases").display().to_string()),
+        ];
+        Ok(Self { shape: shape.clone(), progress, values, dir })
+    }
+
+    /// Installs the add-on, unless an earlier scenario has.
+    pub async fn install(&self, environment: &mut Environment) -> Result<()> {
+        if environment.has_manager(BACKUP) {
+            return Ok(());
+        }
+        if !environment.dir.join("store").exists() {
+            fs::create_dir(environment.dir.join("store"))?;
+            symlink(etcd::directory(etcd::PINNED, self.progress)?, environment.dir.join("etcd-releases"))?;
+        }
+        self.follow(environment, "--addon backup").await?;
+        environment.add_managers(&[BACKUP], &Setup::default()).await
+    }
+
+    /// Runs the first block of the manual that contains a text, and returns its output.
+    pub async fn follow(&self, environment: &mut Environment, text: &str) -> Result<String> {
+        let mut found = None;
+        for page in PAGES {
+            let page = fs::read_to_string(paths::workspace().join(page))?;
+            found = found.or(manual::blocks(&page).find(|(_, it)| it.contains(text)).map(|(_, it)| it.to_owned()));
+        }
+        let block = found.with_context(|| format!("no block of the manual contains {text}"))?;
+        let lines: Vec<_> = block
+            .lines()
+            .map(|line| line.strip_prefix("   ").filter(|_| block.starts_with(' ')).unwrap_or(line))
+            .collect();
+        self.run(environment, &manual::replace(&lines.join("\n"), &self.values)).await
+    }
+
+    /// Runs commands in the namespace of the cluster, and confirms with its name. Crashed managers are restarted.
+    pub async fn run(&self, environment: &mut Environment, commands: &str) -> Result<String> {
+        let (name, started) = (&self.shape.name, Instant::now());
+        fs::copy(&environment.management.kubeconfig, self.dir.join("kubeconfig"))?;
+        let context = format!("kubectl config set-context --current --namespace {} > /dev/null", self.shape.namespace);
+        let script = format!("{context}\nexec < <(yes {name}) > output\n{}{commands}\n", manual::PRELUDE);
+        let path = env::var_os("PATH").unwrap_or_default();
+        let programs = [environment.toolchain.clone(), environment.inputs.binaries.clone()];
+        let mut bash = Command::new("bash");
+        bash.args(["-c", &script]).current_dir(&self.dir).env("KUBECONFIG", self.dir.join("kubeconfig"));
+        bash.env("PATH", env::join_paths(programs.into_iter().chain(env::split_paths(&path)))?);
+        bash.env("HOME", &self.dir).env("XDG_CONFIG_HOME", &self.dir).env("CLUSTERCTL_DISABLE_VERSIONCHECK", "true");
+        let mut process = Process::start("bash", &mut bash, &self.dir)?;
+        let status = wait::until(TIMEOUT, async || {
+            environment.check_processes()?;
+            Ok(process.ended().ok_or_else(|| "the commands have not ended".to_owned()))
+        });
+        let (status, output) = (status.await, fs::read_to_string(self.dir.join("output")).unwrap_or_default());
+        let first = commands.lines().next().unwrap_or_default();
+        self.progress.line(format!("$ {first}   ({} s)\n{}", started.elapsed().as_secs(), output.trim_end()));
+        ensure!(status?.success(), "the commands have failed; see {}", self.dir.join("bash.log").display());
+        Ok(output)
+    }
+}

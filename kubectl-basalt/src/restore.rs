@@ -1,0 +1,172 @@
+//! The command `restore`: creates an `EtcdRestore`, asks for the confirmation of its plan, and shows its progress.
+
+use std::{
+    io::{self, Write},
+    time::Instant,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use jiff::Timestamp;
+use kube::{
+    Api, ResourceExt,
+    api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
+};
+use kubectl_basalt::recovery;
+use operations::{
+    EtcdRestore,
+    restore::{EtcdRestoreSpec, Phase, reason},
+};
+use serde_json::json;
+
+use crate::{
+    arguments::Restore,
+    backup::{self, POLL},
+    read::Target,
+};
+
+pub async fn run(target: &Target, options: &Restore) -> Result<u8> {
+    let api = Api::<EtcdRestore>::namespaced(target.client.clone(), &target.namespace);
+    let listed = match api.list(&ListParams::default()).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => {
+            bail!("upgrade the control plane provider: it has no EtcdRestore")
+        }
+        listed => listed.context("cannot list etcdrestores")?,
+    };
+    let running = listed.into_iter().find(|it| it.spec.cluster_name == options.cluster && it.is_running());
+    let name = match running {
+        Some(running) => join(&api, &running, options).await?,
+        None => create(&api, target, options).await?,
+    };
+    let mut session = Session { api, name, options, started: Instant::now(), shown: String::new(), confirmed: None };
+    let code = tokio::select! {
+        code = session.follow() => code,
+        _ = tokio::signal::ctrl_c() => Ok(2),
+    };
+    // An unconfirmed plan would be kept up to date forever. The precondition protects one that has just started.
+    match session.api.get_opt(&session.name).await? {
+        Some(restore) if restore.progress().is_none() => {
+            let preconditions = kube::api::Preconditions { uid: None, resource_version: restore.resource_version() };
+            session.api.delete(&session.name, &DeleteParams::default().preconditions(preconditions)).await?;
+            println!("Nothing was changed.");
+        }
+        Some(restore) if restore.is_running() => {
+            println!("The restore continues. To stop it: kubectl delete etcdrestore {}", session.name);
+        }
+        _ => {}
+    }
+    code
+}
+
+async fn create(api: &Api<EtcdRestore>, target: &Target, options: &Restore) -> Result<String> {
+    let snapshot = match options.snapshot.as_deref() {
+        Some("latest") => {
+            let backup = backup::of_cluster(target, &options.cluster).await?;
+            Some(backup.snapshots().first().context("there is no snapshot; see `kubectl basalt backups`")?.name.clone())
+        }
+        other => other.map(str::to_owned),
+    };
+    let spec = EtcdRestoreSpec {
+        cluster_name: options.cluster.clone(),
+        snapshot,
+        assume_off: options.assume_off.clone(),
+        skip_safety_snapshot: options.skip_safety_snapshot.then_some(true),
+        confirm: None,
+    };
+    let mut restore = EtcdRestore::new("", spec);
+    (restore.metadata.name, restore.metadata.generate_name) = (None, Some(format!("{}-", options.cluster)));
+    Ok(api.create(&PostParams::default(), &restore).await.context("cannot create the EtcdRestore")?.name_any())
+}
+
+/// Adds the options to a restore that runs.
+async fn join(api: &Api<EtcdRestore>, running: &EtcdRestore, options: &Restore) -> Result<String> {
+    let (name, snapshot) = (running.name_any(), &running.spec.snapshot);
+    let is_same = *snapshot == options.snapshot || snapshot.is_some() && options.snapshot.as_deref() == Some("latest");
+    ensure!(is_same && !options.dry_run, "EtcdRestore {name} of this cluster runs; wait for its end, or delete it");
+    let mut spec = json!({});
+    if !options.assume_off.is_empty() {
+        spec["assumeOff"] = json!([&running.spec.assume_off[..], &options.assume_off].concat());
+    }
+    if options.skip_safety_snapshot {
+        spec["skipSafetySnapshot"] = json!(true);
+    }
+    api.patch(&name, &PatchParams::default(), &Patch::Merge(json!({"spec": spec}))).await?;
+    println!("EtcdRestore {name} runs already.");
+    Ok(name)
+}
+
+struct Session<'a> {
+    api: Api<EtcdRestore>,
+    name: String,
+    options: &'a Restore,
+    started: Instant,
+    /// The last line of progress.
+    shown: String,
+    /// ID of the last plan that was confirmed.
+    confirmed: Option<String>,
+}
+
+impl Session<'_> {
+    async fn follow(&mut self) -> Result<u8> {
+        loop {
+            tokio::time::sleep(POLL).await;
+            let restore = match self.api.get_opt(&self.name).await {
+                Ok(restore) => restore.with_context(|| format!("EtcdRestore {} was deleted", self.name))?,
+                Err(error) => {
+                    self.show(format!("cannot read the EtcdRestore: {error}"));
+                    continue;
+                }
+            };
+            let status = restore.status.clone().unwrap_or_default();
+            let (Some(phase), Some(ready)) = (status.phase, status.conditions.iter().find(|it| it.type_ == "Ready"))
+            else {
+                self.show("waiting for the control plane provider".to_owned());
+                continue;
+            };
+            match (phase, status.plan) {
+                (Phase::Completed, _) => {
+                    self.show("Completed  The cluster serves again, and its control plane scales up.".to_owned());
+                    return Ok(0);
+                }
+                (Phase::Planning, Some(plan)) if self.confirmed.as_ref() != Some(&plan.id) => {
+                    println!("\n{}", recovery::plan(&restore.spec, &plan, Timestamp::now()));
+                    if let Some((_, advice)) = ready.message.split_once(". ") {
+                        println!("{advice}.");
+                    }
+                    if self.options.dry_run || !self.confirms().await? {
+                        return Ok(u8::from(!self.options.dry_run));
+                    }
+                    let patch = Patch::Merge(json!({"spec": {"confirm": plan.id}}));
+                    self.api.patch(&self.name, &PatchParams::default(), &patch).await?;
+                    (self.confirmed, self.started) = (Some(plan.id), Instant::now());
+                }
+                (Phase::Planning, Some(_)) if ready.reason == reason::CONFIRMATION_REQUIRED => {}
+                (Phase::Planning | Phase::Aborted, _) if ready.reason != reason::IN_PROGRESS => {
+                    println!("{}.", ready.message);
+                    return Ok(1);
+                }
+                _ => self.show(format!("{:<10} {}", format!("{phase:?}"), ready.message)),
+            }
+        }
+    }
+
+    fn show(&mut self, line: String) {
+        if line != self.shown {
+            println!("{:>5} s  {line}", self.started.elapsed().as_secs());
+            self.shown = line;
+        }
+    }
+
+    async fn confirms(&self) -> Result<bool> {
+        if self.options.yes {
+            return Ok(true);
+        }
+        print!("\nType the name of the cluster to continue: ");
+        io::stdout().flush()?;
+        // A blocking task of the runtime would keep the process alive after Ctrl-C.
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        std::thread::spawn(|| sender.send(io::stdin().lines().next()));
+        let answer = answer.await?.transpose()?;
+        println!();
+        Ok(answer.is_some_and(|line| line.trim() == self.options.cluster))
+    }
+}
