@@ -180,7 +180,9 @@ async fn compare(contents: &Contents, accepts_differences: bool) -> Result<()> {
             return Ok(());
         }
     };
-    differences.iter().for_each(|line| println!("  {line}"));
+    for line in &differences {
+        println!("  {line}");
+    }
     ensure!(
         differences.is_empty() || accepts_differences,
         "the cluster has changed since its objects were stored; delete the Nodes and VMs that have no Machine, or use \

@@ -52,7 +52,7 @@ pub async fn list(target: &Target, cluster: Option<&str>, scope: &Scope) -> Resu
     match scope.output {
         Output::Json => println!("{:#}", json!({"backups": described.collect::<Vec<_>>()})),
         Output::Text if backups.is_empty() => {
-            println!("There is no EtcdBackup for {}.", cluster.unwrap_or("any cluster"))
+            println!("There is no EtcdBackup for {}.", cluster.unwrap_or("any cluster"));
         }
         Output::Text => backups.iter().for_each(|backup| print!("{}", recovery::snapshots(backup, now))),
     }

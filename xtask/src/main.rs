@@ -162,6 +162,8 @@ enum BenchOf {
     Fleet(Fleet),
     /// Measure the creation of many machines at one or more sites with memory guests. Does not require root
     Dcs(Dcs),
+    /// Measure the snapshot and the restore of a database of 1 GiB on real nodes, beside `etcdctl` and `gzip`
+    Backup(Assets),
 }
 
 #[derive(Args)]
@@ -207,6 +209,7 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Demo(demo) => demo::run(&demo, &progress),
         Task::Bench(Bench { of: Some(BenchOf::Fleet(fleet)), .. }) => bench::fleet(&fleet, &progress),
         Task::Bench(Bench { of: Some(BenchOf::Dcs(dcs)), .. }) => bench::dcs(&dcs, &progress),
+        Task::Bench(Bench { of: Some(BenchOf::Backup(assets)), .. }) => bench::backup(&assets, &progress),
         Task::Bench(options) => bench::cluster(&options, &progress),
         Task::Test(options) => test::run(&options, &progress),
         Task::Gen { check } => generate::run(check, &progress).map(|()| ExitCode::SUCCESS),

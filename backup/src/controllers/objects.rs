@@ -99,7 +99,9 @@ impl Watch {
                 let has_it = |collection: &Collection| object.uid().is_some_and(|uid| collection.uids.contains(&uid));
                 keys.extend(collections.iter().filter(|(_, it)| has_it(it)).map(|(key, _)| key.clone()));
             }
-            keys.iter().for_each(|key| collections.entry(key.clone()).or_default().is_current = false);
+            for key in &keys {
+                collections.entry(key.clone()).or_default().is_current = false;
+            }
             keys
         })
     }
@@ -111,7 +113,13 @@ impl Reconciler for ObjectReconciler {
             self.collections.lock().remove(key);
             return Ok(Outcome::AwaitChange);
         };
-        {
+        // The backup is one of the objects, and only returns with its Cluster if that owns it.
+        let cluster = self.context.cluster(&backup);
+        if cluster.as_ref().is_ok_and(|cluster| operations::ownership(&backup.metadata, cluster).is_some()) {
+            return Ok(Outcome::AwaitChange);
+        }
+        // Nothing is read for a paused or missing Cluster, so that does not delay the next attempt.
+        if cluster.is_ok() {
             let (now, mut collections) = (self.context.clock.monotonic(), self.collections.lock());
             let last = collections.entry(key.clone()).or_default();
             match last.at.and_then(|at| (at + PAUSE).checked_sub(now)) {

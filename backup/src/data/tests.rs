@@ -206,7 +206,7 @@ async fn is_an_ordinary_snapshot_with_age_and_gunzip() {
     let snapshot = setup.take(&setup.store, 1).await.unwrap();
     fs::write(setup.folder.path().join("key"), &setup.key).unwrap();
     let script =
-        r#"set -e -o pipefail; age -d -i key "$1" | gunzip > db; "$2/etcdutl" snapshot restore db 2> /dev/null"#;
+        r#"set -e -o pipefail; age -d -i key "$1" | gunzip > db; "$2/etcdutl" snapshot restore db --data-dir data"#;
     let mut bash = Command::new("bash");
     bash.args(["-c", script, "bash"]).arg(setup.file(&snapshot, DATABASE)).arg(&testing::releases()[0]);
     assert!(bash.current_dir(setup.folder.path()).output().unwrap().status.success());

@@ -58,7 +58,9 @@ impl EtcdClient {
         loop {
             let page = self.kv.range(RangeRequest { key, range_end: range_end.clone(), limit: PAGE }).await;
             let page = page.map_err(|status| self.refused("Range", &status))?.into_inner().kvs;
-            page.iter().for_each(|pair| visit(&pair.key, &pair.value));
+            for pair in &page {
+                visit(&pair.key, &pair.value);
+            }
             let Some(last) = page.last() else { return Ok(()) };
             key = [&last.key[..], &[0]].concat();
         }

@@ -59,10 +59,10 @@ impl Reconciler for RestoreReconciler {
         let control_plane = control_plane.and_then(|key| self.caches.control_planes.get(&key));
         let obstacle = obstacle(&restore.spec.cluster_name, cluster.as_deref(), control_plane.as_deref());
         let is_deleted = restore.metadata.deletion_timestamp.is_some();
-        if let Some(cluster) = cluster.filter(|_| !is_deleted && obstacle.is_none()) {
-            if act::own_restore(&self.writer, &restore, &cluster).await? {
-                return Ok(Outcome::AwaitChange);
-            }
+        if let Some(cluster) = cluster.filter(|_| !is_deleted && obstacle.is_none())
+            && act::own_restore(&self.writer, &restore, &cluster).await?
+        {
+            return Ok(Outcome::AwaitChange);
         }
         if !restore.is_running() || is_deleted && obstacle.is_some() {
             act::release_restore(&self.writer, &restore).await?;

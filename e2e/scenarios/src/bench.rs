@@ -13,7 +13,7 @@ use crate::{
     network::Network,
     scenarios::{
         idle::{self, Idle},
-        steps,
+        recovery, steps,
     },
 };
 
@@ -21,10 +21,27 @@ use crate::{
 pub async fn run(inputs: &Inputs, replicas: &Replicas, progress: &Progress) -> Result<()> {
     let &Replicas { control_plane, workers } = replicas;
     let shape = Shape { control_plane, workers, ..Shape::new("bench", demo::pinned_version()?, Network::ISOLATED) };
+    on_cluster(inputs, &shape, progress, async |it| measure(it, &shape, &inputs.binaries, progress).await).await
+}
+
+/// Measures the backup of a cluster with a large database.
+pub async fn backup(inputs: &Inputs, progress: &Progress) -> Result<()> {
+    let shape =
+        Shape { control_plane: 1, workers: 1, ..Shape::new("bench", demo::pinned_version()?, Network::ISOLATED) };
+    on_cluster(inputs, &shape, progress, async |it| recovery::bench::measure(it, &shape, progress).await).await
+}
+
+/// Runs a measurement in an environment for one cluster, and prints its result.
+async fn on_cluster(
+    inputs: &Inputs,
+    shape: &Shape,
+    progress: &Progress,
+    measure: impl AsyncFnOnce(&mut Environment) -> Result<String>,
+) -> Result<()> {
     let setup = Setup { balancers: vec![shape.balancer()], real_time: true, ..Setup::default() };
     let mut environment = Environment::start("bench", shape.network, inputs, &setup, progress).await?;
     let result = tokio::select! {
-        result = measure(&mut environment, &shape, &inputs.binaries, progress) => result,
+        result = measure(&mut environment) => result,
         () = ::process::wait_for_termination() => Err(anyhow::anyhow!("interrupted")),
     };
     environment.stop().await;

@@ -26,6 +26,8 @@ enum Task {
     Demo(demo::Options),
     /// Measure one cluster
     Bench(Replicas),
+    /// Measure the backup of a large database
+    Backup,
     /// Measure many clusters with memory guests
     Fleet(xtask::fleet::Options),
     /// Measure many machines at one site
@@ -54,7 +56,7 @@ async fn run(cli: Cli) -> Result<ExitCode> {
     // Sandbox and QEMU guests need a network namespace.
     let namespace = match &cli.task {
         Task::Demo(options) => (options.guests != Guests::Memory).then_some("demo"),
-        Task::Bench(_) => Some("bench"),
+        Task::Bench(_) | Task::Backup => Some("bench"),
         Task::Run(options) => (options.guests != Guests::Memory).then_some(options.environment.as_str()),
         Task::Fleet(_) | Task::Dcs(_) | Task::Api(_) => None,
     };
@@ -67,6 +69,7 @@ async fn run(cli: Cli) -> Result<ExitCode> {
     match cli.task {
         Task::Demo(options) => demo::run(&cli.inputs, &options, &progress).await.map(|()| ExitCode::SUCCESS),
         Task::Bench(replicas) => bench::run(&cli.inputs, &replicas, &progress).await.map(|()| ExitCode::SUCCESS),
+        Task::Backup => bench::backup(&cli.inputs, &progress).await.map(|()| ExitCode::SUCCESS),
         Task::Fleet(options) => fleet::run(&cli.inputs, &options, &progress).await.map(|()| ExitCode::SUCCESS),
         Task::Dcs(options) => dcs_bench::run(&cli.inputs, &options, &progress).await.map(|()| ExitCode::SUCCESS),
         Task::Run(options) => {

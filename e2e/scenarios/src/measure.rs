@@ -12,7 +12,10 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::{environment::Environment, providers::ALL};
+use crate::{
+    environment::Environment,
+    providers::{ALL, BACKUP},
+};
 
 /// Unit of CPU time in `/proc/<pid>/stat`. It does not depend on the kernel configuration.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -156,7 +159,7 @@ fn read(log: &Path, from: u64, all: &mut ByProvider) -> Result<u64> {
 
 fn count(event: &Value, all: &mut ByProvider) {
     let user = event["user"]["username"].as_str().unwrap_or_default();
-    let provider = ALL.iter().find(|provider| {
+    let provider = ALL.iter().chain([&BACKUP]).find(|provider| {
         let (namespace, account) = provider.account;
         user == format!("system:serviceaccount:{namespace}:{account}")
     });

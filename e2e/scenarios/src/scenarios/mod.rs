@@ -18,7 +18,7 @@ mod placement;
 pub mod pod_network;
 pub mod qemu;
 mod quorum;
-mod recovery;
+pub mod recovery;
 mod released;
 mod remediation;
 mod self_hosted;
@@ -121,8 +121,12 @@ enum Run {
     Mistakes,
     /// Most control plane VMs are deleted at the site.
     LostQuorum,
-    /// A healthy cluster returns to a snapshot, and then loses its quorum and its management cluster.
+    /// A healthy cluster returns to a snapshot, and then loses its quorum.
     Recovery,
+    /// A new management cluster takes a cluster over from its backup.
+    LostManagement,
+    /// A snapshot is restored on a QEMU guest with the node image.
+    RestoreOnNodeImage,
     /// Upgrade a cluster with persistent disks to the next minor version.
     Upgrade,
     /// Run the commands of the manual.
@@ -247,6 +251,11 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::PublishedOnNodeImage,
     },
     Scenario {
+        name: "QEMU: a snapshot is restored on the node image",
+        clusters: &[(31, 1, 0, BootFormat::Ignition)],
+        run: Run::RestoreOnNodeImage,
+    },
+    Scenario {
         name: "a cluster manages itself with released images",
         clusters: &[(10, 1, 1, BootFormat::Ignition), (11, 1, 1, BootFormat::Ignition)],
         run: Run::SelfHosted,
@@ -263,9 +272,14 @@ const SCENARIOS: &[Scenario] = &[
     },
     Scenario { name: "a lost quorum is named", clusters: &[(28, 3, 0, BootFormat::Ignition)], run: Run::LostQuorum },
     Scenario {
-        name: "recovery with crashes: rollbacks from S3, a repair, and a lost management cluster",
+        name: "recovery with crashes: two rollbacks from S3, and a repair",
         clusters: &[(29, 1, 1, BootFormat::CloudConfig)],
         run: Run::Recovery,
+    },
+    Scenario {
+        name: "recovery from a lost management cluster",
+        clusters: &[(30, 1, 1, BootFormat::Ignition)],
+        run: Run::LostManagement,
     },
     Scenario {
         name: "killed at one effect per cluster",
@@ -376,7 +390,7 @@ impl Scenario {
             }
             Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum => guests == Guests::Memory,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
-            Run::Recovery => guests == Guests::Sandbox,
+            Run::Recovery | Run::LostManagement | Run::RestoreOnNodeImage => guests == Guests::Sandbox,
             Run::CloudInit | Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
             _ => guests != Guests::Qemu,
         }
@@ -385,13 +399,14 @@ impl Scenario {
     fn needs(&self, guests: Guests) -> &'static [Need] {
         match self.run {
             Run::Conformance if guests == Guests::Sandbox => &[Need::Backup],
-            Run::Recovery => &[Need::Backup, Need::Minio],
+            Run::Recovery | Run::LostManagement => &[Need::Backup, Need::Minio],
             Run::Manual => &[Need::Jq],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
             Run::SelfHosted => &[Need::Release],
             Run::Upgrade => &[Need::PreviousKubernetes],
             Run::NodeImage | Run::PublishedOnNodeImage => &[Need::NodeImage],
+            Run::RestoreOnNodeImage => &[Need::Backup, Need::NodeImage],
             Run::PlainImage => &[Need::PlainImage],
             _ => &[],
         }
@@ -470,6 +485,8 @@ impl Scenario {
             Run::Mistakes => mistakes::run(environment, &shapes[0], progress).await?,
             Run::LostQuorum => quorum::run(environment, &shapes[0], progress).await?,
             Run::Recovery => recovery::with_crashes(environment, &shapes[0], progress).await?,
+            Run::LostManagement => recovery::take_over(environment, &shapes[0], progress).await?,
+            Run::RestoreOnNodeImage => recovery::on_node_image(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::Released => released::run(environment, &shapes[0], progress).await?,
             Run::Manual => manual::run(environment, progress).await?,

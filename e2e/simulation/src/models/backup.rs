@@ -37,7 +37,7 @@ impl Model for Backup {
                     source.receiver = self.store.get(MACHINE, &name).map(|it| text(&it, "/metadata/uid").to_owned());
                 }
                 (Phase::Saving, _) if self.workload.is_responding() => {
-                    source.safety_snapshot = Some("safety".to_owned())
+                    source.safety_snapshot = Some("safety".to_owned());
                 }
                 (Phase::Loading, Some(name)) => self.workload.load(&name),
                 _ => {}

@@ -1,5 +1,6 @@
 //! Backups, restores and repairs on real nodes, with the commands of the manual.
 
+pub mod bench;
 mod user;
 
 use std::{collections::BTreeSet, fs, time::Duration};
@@ -12,12 +13,15 @@ use xtask::progress::Progress;
 
 use self::user::User;
 use super::{
-    clusterctl,
+    clusterctl, idle,
+    mirror::Mirror,
+    qemu,
     steps::{self, run_on},
     workload::{self, Kubectl},
 };
 use crate::{
-    cluster::Shape, crash_points::CrashPoint, environment::Environment, flavor, invariants, process::Process, wait,
+    cluster::Shape, crash_points::CrashPoint, environment::Environment, flavor, invariants, process::Process,
+    vm_template, wait,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -37,6 +41,7 @@ pub async fn repair_and_restore(environment: &mut Environment, shape: &Shape, pr
     let snapshot = newest_snapshot(environment, &user).await?;
     write(environment, shape, "after").await?;
     let pods = containers(environment, shape).await?;
+    refuse_mistakes(environment, &user, &snapshot).await?;
 
     // Only the soak scenario takes the time to scale up again.
     lose_vms(environment, &user, 1).await?;
@@ -59,8 +64,7 @@ pub async fn repair_and_restore(environment: &mut Environment, shape: &Shape, pr
     invariants::hold(environment, &user.shape).await
 }
 
-/// A healthy cluster returns twice to a snapshot in S3, scales up, is repaired, and loses its management cluster. The
-/// processes crash at each effect.
+/// A healthy cluster returns twice to a snapshot in S3, scales up, and is repaired. The processes crash at each effect.
 pub async fn with_crashes(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let mut objects = shape.objects()?;
     // Without this file, the provider generates the encryption key.
@@ -106,26 +110,82 @@ pub async fn with_crashes(environment: &mut Environment, shape: &Shape, progress
     invariants::hold(environment, &user.shape).await?;
     let unreached = environment.disarm().await?;
     ensure!(unreached.is_empty(), "no process reached these crash points: {unreached:?}");
-
-    take_over(environment, &user).await?;
     steps::delete(environment, &user.shape, progress).await
 }
 
 /// A new management cluster takes the cluster over with the store and the key. Only marks change at the site.
-async fn take_over(environment: &mut Environment, user: &User<'_>) -> Result<()> {
-    let shape = &user.shape;
+pub async fn take_over(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    steps::create(environment, shape, progress).await?;
+    let mut user = User::new(environment, shape, progress)?;
+    let _minio = start_minio(environment, &mut user)?;
+    user.install(environment).await?;
+    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "s3:").await?;
     steps::media_deleted(environment, shape).await?;
-    // The objects are stored within a minute.
-    tokio::time::sleep(Duration::from_secs(45)).await;
+    // Meanwhile, the objects are stored.
+    idle::check(environment, shape, progress).await?;
     let before = clusterctl::resources(environment, shape).await?;
     environment.lose_management_cluster().await?;
     user.install(environment).await?;
     let output = user.follow(environment, "basalt-backup export").await?;
     ensure!(output.contains("Each Node has its Machine"), "the export has not compared them:\n{output}");
-    steps::available(environment, shape, user.progress).await?;
+    steps::available(environment, shape, progress).await?;
     clusterctl::only_marks_changed(environment, shape, &before).await?;
     user.follow(environment, "basalt backups").await?;
-    invariants::hold(environment, shape).await
+    invariants::hold(environment, shape).await?;
+    steps::delete(environment, shape, progress).await
+}
+
+/// A cluster of the default template loses its control plane, and is restored on a real VM with the node image.
+pub async fn on_node_image(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    let image = vm_template::import(environment, shape, "basalt-node", "bios", progress).await?;
+    let mirror = Mirror::start(environment.network).await?;
+    let objects = qemu::render(environment, shape, &mirror, &image).await?;
+    steps::apply_as_user(environment, &objects).await?;
+    steps::available(environment, shape, progress).await?;
+    let mut user = User::new(environment, shape, progress)?;
+    user.timeout = qemu::TIMEOUT;
+    user.install(environment).await?;
+    write(environment, shape, "before").await?;
+    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "folder: ").await?;
+    newest_snapshot(environment, &user).await?;
+    write(environment, shape, "after").await?;
+
+    // The first machine is a sandbox, which saves ten minutes of emulation.
+    lose_vms(environment, &user, 0).await?;
+    let control_plane = objects.iter().find(|it| it["kind"] == "KubeadmControlPlane");
+    let mut control_plane = control_plane.context("the template has no control plane")?.clone();
+    let reference = &mut control_plane["spec"]["machineTemplate"]["spec"]["infrastructureRef"]["name"];
+    let is_named = |it: &&Value| it["kind"] == "DCSMachineTemplate" && it["metadata"]["name"] == *reference;
+    let mut template = objects.iter().find(is_named).context("the control plane has no template")?.clone();
+    *reference = json!(format!("{}-node-image", shape.name));
+    template["metadata"]["name"] = reference.clone();
+    template["spec"]["template"]["spec"]["vmTemplateName"] = json!(image);
+    steps::apply_as_user(environment, &[template, control_plane]).await?;
+    user.follow(environment, "--snapshot latest").await?;
+    expect(environment, shape, &["before"]).await?;
+    let vms = steps::vms(environment, shape).await?;
+    let name = vms.first().and_then(|vm| vm["name"].as_str()).context("the cluster has no VM")?;
+    run_on(environment, shape, name, "findmnt -no SOURCE /usr | grep /dev/mapper/usr").await?;
+    steps::delete_within(environment, shape, qemu::TIMEOUT, progress).await
+}
+
+/// Checks that restores which cannot succeed are refused with their cause, although the user confirms.
+async fn refuse_mistakes(environment: &mut Environment, user: &User<'_>, snapshot: &str) -> Result<()> {
+    let Shape { name, namespace, .. } = &user.shape;
+    let file = format!("../store/clusters/{namespace}/{name}/*/{snapshot}.db.gz.age");
+    user.run(environment, &format!("cp {file} intact && truncate --size -1 {file}")).await?;
+    for (arguments, cause) in [
+        (format!("{name} --snapshot {snapshot}"), "is damaged"),
+        (format!("{name} --snapshot 20200101T000000Z"), "is not in the store"),
+        (format!("{name} --repair"), "nothing to repair"),
+        (format!("{name}x --repair"), "does not exist"),
+    ] {
+        let output = user.run(environment, &format!("! kubectl basalt restore {arguments}")).await?;
+        ensure!(output.contains(cause) && output.contains("Nothing was changed"), "{arguments}:\n{output}");
+    }
+    user.run(environment, &format!("cp intact {file}")).await.map(drop)
 }
 
 fn start_minio(environment: &Environment, user: &mut User<'_>) -> Result<Process> {

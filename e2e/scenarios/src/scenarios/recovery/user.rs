@@ -20,16 +20,17 @@ use crate::{
     wait,
 };
 
-/// Timeout for the commands of a block.
-const TIMEOUT: Duration = Duration::from_secs(900);
 const PAGES: [&str; 2] = ["docs/backup.md", "docs/runbooks.md"];
 
 pub struct User<'a> {
     pub shape: Shape,
-    pub progress: &'a Progress,
+    progress: &'a Progress,
     /// What the user replaces in the commands.
     pub values: Vec<(&'static str, String)>,
-    dir: PathBuf,
+    /// Timeout for the commands of a block.
+    pub timeout: Duration,
+    /// The working directory of the commands.
+    pub dir: PathBuf,
 }
 
 impl<'a> User<'a> {
@@ -41,7 +42,7 @@ impl<'a> User<'a> {
             ("prod", shape.name.clone()),
             ("target/releases", environment.dir.join("releases").display().to_string()),
         ];
-        Ok(Self { shape: shape.clone(), progress, values, dir })
+        Ok(Self { shape: shape.clone(), progress, values, timeout: Duration::from_secs(900), dir })
     }
 
     /// Installs the add-on, unless an earlier scenario has.
@@ -85,7 +86,7 @@ impl<'a> User<'a> {
         bash.env("PATH", env::join_paths(programs.into_iter().chain(env::split_paths(&path)))?);
         bash.env("HOME", &self.dir).env("XDG_CONFIG_HOME", &self.dir).env("CLUSTERCTL_DISABLE_VERSIONCHECK", "true");
         let mut process = Process::start("bash", &mut bash, &self.dir)?;
-        let status = wait::until(TIMEOUT, async || {
+        let status = wait::until(self.timeout, async || {
             environment.check_processes()?;
             Ok(process.ended().ok_or_else(|| "the commands have not ended".to_owned()))
         });

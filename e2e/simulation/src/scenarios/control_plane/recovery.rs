@@ -56,7 +56,9 @@ async fn run(world: World) -> Result<(), Violation> {
         hosts.retain(|host| Some(host) != survivor.as_ref());
     }
     if is_repair || random.one_in(2) {
-        hosts.iter().for_each(|host| world.workload.power_off(host));
+        for host in &hosts {
+            world.workload.power_off(host);
+        }
     }
     let user = User { world: &world, random, expendable };
     let spec = json!({"clusterName": "c", "snapshot": (!is_repair).then_some("snapshot")});

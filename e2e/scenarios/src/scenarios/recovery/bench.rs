@@ -1,0 +1,69 @@
+//! `cargo xtask bench backup`: measures the snapshot and the restore of a large database, beside `etcdctl` and `gzip`.
+
+use std::{fs, time::Instant};
+
+use anyhow::{Context, Result};
+use xtask::progress::Progress;
+
+use super::{lose_vms, newest_snapshot, user::User};
+use crate::{
+    cluster::Shape,
+    environment::Environment,
+    measure,
+    providers::BACKUP,
+    scenarios::steps::{self, run_on},
+};
+
+/// Fills the database of a new cluster to 1 GiB, takes a snapshot, loses the control plane, and returns the figures.
+pub async fn measure(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<String> {
+    steps::create(environment, shape, progress).await?;
+    let user = User::new(environment, shape, progress)?;
+    for file in ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"] {
+        let cat = format!("cat /etc/kubernetes/pki/etcd/{file}");
+        fs::write(user.dir.join(file), run_on(environment, shape, &format!("{}-cp-1", shape.name), &cat).await?)?;
+    }
+    let etcdctl = format!(
+        "etcdctl --endpoints https://{}:2379 --cacert ca.crt --cert healthcheck-client.crt --key healthcheck-client.key",
+        shape.control_plane_addresses()[0]
+    );
+    // A value has 1 MiB of random digits. It compresses to less than half, which is worse than objects do.
+    let fill = format!(
+        "head -c 342392 /dev/urandom | od --address-radix=n --format=x1 > value\n\
+         for key in $(seq 1024); do {etcdctl} --command-timeout 60s put /bench/$key < value > /dev/null; done"
+    );
+    user.run(environment, &fill).await?;
+    let mut timed = async |commands: &str| {
+        let started = Instant::now();
+        user.run(environment, commands).await.map(|_| started.elapsed().as_secs_f64())
+    };
+    let saved = timed(&format!("{etcdctl} snapshot save baseline.db")).await?;
+    let compressed = timed("gzip -1 baseline.db && rm baseline.db.gz").await?;
+
+    user.install(environment).await?;
+    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "folder: ").await?;
+    newest_snapshot(environment, &user).await?;
+    let log = fs::read_to_string(environment.logs().join(format!("{}.log", BACKUP.name)))?;
+    let line = log.lines().find(|line| line.contains("Stored a snapshot")).context("no snapshot is in the log")?;
+    let seconds = |field: &str| -> Result<f64> {
+        let value = line.rsplit_once(field).with_context(|| format!("{line} has no {field}"))?.1;
+        Ok(value.split(|it: char| !it.is_ascii_digit() && it != '.').find(|it| !it.is_empty()).unwrap_or("").parse()?)
+    };
+    let (stored, verified) = (seconds("stored")?, seconds("verified")?);
+
+    lose_vms(environment, &user, 0).await?;
+    let started = Instant::now();
+    user.follow(environment, "--snapshot latest").await?;
+    let restored = started.elapsed().as_secs_f64();
+    let peak = measure::processes(environment)?.get(BACKUP.name).context("the add-on does not run")?.peak_mib;
+    Ok(format!(
+        "A database of 1 GiB:\n  \
+         etcdctl snapshot save  {saved:>6.1} s\n  \
+         gzip -1                {compressed:>6.1} s\n  \
+         snapshot stored        {stored:>6.1} s, {:.2} times the slower of the two, as a pipe would take\n  \
+         and verified           {verified:>6.1} s\n  \
+         restore, with its plan {restored:>6.1} s\n  \
+         peak memory of backup  {peak:>6.1} MiB\n",
+        stored / saved.max(compressed)
+    ))
+}
