@@ -44,7 +44,7 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -
         Phase::Saving => enter(Phase::Fencing),
         Phase::Fencing => delete_old_machines(facts, restore, progress),
         Phase::Loading if facts.nodes.is_ok() => enter(Phase::Finishing),
-        Phase::Loading => wait(new.and_then(failure).unwrap_or_else(|| restore.source_wait())),
+        Phase::Loading => wait(receiver_wait(restore, new)),
         Phase::Repairing => Decision::acting(progress, Step::Repair(progress.clone()), "Removing the lost members"),
         Phase::Finishing => finish(facts, progress, new),
         Phase::Planning | Phase::Completed | Phase::Aborted => Decision::ended(progress),
@@ -74,8 +74,8 @@ fn prepare(facts: &Facts, restore: &RestoreFacts, progress: &Progress, name: &st
         _ if progress.phase != Phase::Preparing => Decision::entering(Phase::Preparing, progress, facts.now),
         None => Decision::acting(progress, Step::CreateMachine(name.to_owned()), format!("Creating Machine {name}")),
         Some(new) if new.deleting.is_some() => wait(reason::IN_PROGRESS, format!("Waiting for the deletion of {name}")),
-        Some(new) if new.is_true(INFRASTRUCTURE) => {
-            let (reason, message) = restore.source_wait();
+        Some(new) if !new.provider_id.is_empty() => {
+            let (reason, message) = receiver_wait(restore, Some(new));
             wait(reason, message)
         }
         Some(new) => {
@@ -86,12 +86,18 @@ fn prepare(facts: &Facts, restore: &RestoreFacts, progress: &Progress, name: &st
     })
 }
 
-/// Returns reason and message if the new Machine has failed after it had answered.
-fn failure(new: &MachineFact) -> Option<(&'static str, String)> {
-    let state = conditions::get(&new.conditions, INFRASTRUCTURE).filter(|vm| vm.status == "False")?;
-    let message =
-        format!("Machine {} has failed; if you delete it, another one is created: {}", new.name, state.message);
-    Some((reason::BLOCKED, message))
+/// Returns what a new Machine with a VM waits for. After some minutes it reports that its node has not joined, which
+/// alone is no failure.
+fn receiver_wait(restore: &RestoreFacts, new: Option<&MachineFact>) -> (&'static str, String) {
+    let (reason, message) = restore.source_wait();
+    let problem =
+        new.and_then(|new| conditions::get(&new.conditions, INFRASTRUCTURE)).filter(|vm| vm.status == "False");
+    match problem {
+        Some(problem) if reason == reason::IN_PROGRESS => {
+            (reason, format!("{message}. If it has failed, delete it for another one. It reports: {}", problem.message))
+        }
+        _ => (reason, message),
+    }
 }
 
 fn needs_safety_snapshot(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> bool {

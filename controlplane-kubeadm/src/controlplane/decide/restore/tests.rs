@@ -130,3 +130,19 @@ fn deletes_the_new_machine_of_a_deleted_restore_only_before_it_may_have_data() {
         assert_eq!(next(&settled(2), &restore).step, Some(step));
     }
 }
+
+#[test]
+fn names_the_wait_of_a_new_machine_whose_node_has_not_joined() {
+    let (mut facts, mut restore) = (unreachable(2), started(&settled(1), from_snapshot("v1.36.8")));
+    let update = ConditionUpdate::new("InfrastructureReady", false, "NotReady", "the node has not joined");
+    facts.machines[1].conditions = update_conditions(&[], vec![update], None, facts.now);
+    for (phase, receiver) in [(Phase::Preparing, Some("silent".to_owned())), (Phase::Loading, None)] {
+        restore.progress = restore.progress.map(|it| Progress { phase, machine: Some("m2".to_owned()), ..it });
+        restore.receiver = receiver;
+        for (status, shown) in [("Unknown", "of the add-on. If it has failed"), ("False", "of the add-on")] {
+            let state = restore.source_state.as_mut().unwrap();
+            (state.status, state.message) = (status.to_owned(), "message of the add-on".to_owned());
+            assert_waits(&facts, &restore, shown);
+        }
+    }
+}

@@ -40,6 +40,9 @@ impl<'a> User<'a> {
         let values = vec![
             ("default/prod", format!("{}/prod", shape.namespace)),
             ("prod", shape.name.clone()),
+            // Scenarios share a namespace.
+            ("backup-key", format!("{}-backup-key", shape.name)),
+            ("backup-s3", format!("{}-backup-s3", shape.name)),
             ("target/releases", environment.dir.join("releases").display().to_string()),
         ];
         Ok(Self { shape: shape.clone(), progress, values, timeout: Duration::from_secs(900), dir })
