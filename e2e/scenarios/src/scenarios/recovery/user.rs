@@ -57,6 +57,8 @@ impl<'a> User<'a> {
             fs::create_dir(environment.dir.join("store"))?;
             symlink(etcd::directory(etcd::PINNED, self.progress)?, environment.dir.join("etcd-releases"))?;
         }
+        // While the namespace of its last probe is being deleted, clusterctl takes cert-manager for missing.
+        self.run(environment, "kubectl wait --for=delete --timeout=2m namespace/cert-manager-test").await?;
         self.follow(environment, "--addon backup").await?;
         environment.add_managers(&[BACKUP], &Setup::default()).await
     }
