@@ -87,7 +87,7 @@ fn prepare(facts: &Facts, restore: &RestoreFacts, progress: &Progress, name: &st
 }
 
 /// Returns what a new Machine with a VM waits for. After some minutes it reports that its node has not joined, which
-/// alone is no failure.
+/// alone is not a failure.
 fn receiver_wait(restore: &RestoreFacts, new: Option<&MachineFact>) -> (&'static str, String) {
     let (reason, message) = restore.source_wait();
     let problem =
