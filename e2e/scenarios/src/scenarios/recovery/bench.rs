@@ -26,7 +26,7 @@ pub async fn measure(environment: &mut Environment, shape: &Shape, progress: &Pr
         "etcdctl --endpoints https://{}:2379 --cacert ca.crt --cert healthcheck-client.crt --key healthcheck-client.key",
         shape.control_plane_addresses()[0]
     );
-    // A value has 1 MiB of random digits. It compresses to less than half, which is worse than objects do.
+    // A value has 1 MiB of random digits. It compresses worse than objects do.
     let fill = format!(
         "head -c 342392 /dev/urandom | od --address-radix=n --format=x1 > value\n\
          for key in $(seq 1024); do {etcdctl} --command-timeout 60s put /bench/$key < value > /dev/null; done"
