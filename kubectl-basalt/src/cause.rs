@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_api::labels::SKIP_REMEDIATION;
 use jiff::{SignedDuration, Timestamp};
 use kube::{ResourceExt, core::DynamicObject};
 use serde::Serialize;
@@ -79,6 +80,9 @@ const IN_PROGRESS: &[&str] =
 
 /// Conditions of a `DCSCluster` that concern the placement of VMs. No machine waits for them.
 const PLACEMENT: &[&str] = &["FailureDomainsReady", "ControlPlaneHAReady", "WorkerAntiAffinityReady"];
+
+/// Annotation with what the provider has done for a `DCSMachine`, and has found at the site.
+const MACHINE_RECORD: &str = "infrastructure.cluster.x-k8s.io/dcs-record";
 
 /// Time within which a provider reports the first condition of a new object.
 const FIRST_REPORT: SignedDuration = SignedDuration::from_mins(2);
@@ -269,7 +273,7 @@ impl Explainer<'_> {
     fn restore(&self, view: &ClusterView<'_>) -> Option<Vec<Finding>> {
         let group = view.groups.iter().find(|group| group.is_control_plane)?;
         let restoring = self.finding(group.owner?, &condition(group.owner?, "Restoring")?, group.last_change());
-        let is_new = |it: &&MachineView<'_>| it.object.annotations().contains_key("cluster.x-k8s.io/skip-remediation");
+        let is_new = |it: &&MachineView<'_>| it.object.annotations().contains_key(SKIP_REMEDIATION);
         let new = group.machines.iter().filter(is_new).filter_map(|machine| self.machine(machine));
         Some(new.filter(|finding| finding.state == State::Blocked).chain([restoring]).collect())
     }
@@ -285,10 +289,14 @@ impl Explainer<'_> {
         let has_node = |machine: &&MachineView<'_>| machine.object.data.pointer("/status/nodeRef").is_some();
         let members: Vec<_> = group.machines.iter().filter(has_node).collect();
         let loss = |machine: &&MachineView<'_>| {
-            let state = match condition(machine.infrastructure?, "VMProvisioned")?.reason {
+            let infrastructure = machine.infrastructure?;
+            let state = match condition(infrastructure, "VMProvisioned")?.reason {
                 "VMNotFound" => "is deleted",
                 "VMNotRunning" => "does not run",
-                _ => return None,
+                // The provider waits half a minute before it reports that, because a site that starts may not list a VM.
+                _ => {
+                    recorded_time(infrastructure, MACHINE_RECORD, "/missing_since").map(|_| "is missing at the site")?
+                }
             };
             Some((machine.object.name_any(), state))
         };
@@ -464,9 +472,13 @@ impl Finding {
 fn next_try(object: &DynamicObject, condition: &str) -> Option<Timestamp> {
     let (annotation, field) = match (kind(object), condition) {
         ("DCSCluster", "CredentialsValid") => ("infrastructure.cluster.x-k8s.io/dcs-login-backoff", "/until"),
-        ("DCSMachine", "VMProvisioned") => ("infrastructure.cluster.x-k8s.io/dcs-record", "/attempt/not_before"),
+        ("DCSMachine", "VMProvisioned") => (MACHINE_RECORD, "/attempt/not_before"),
         _ => return None,
     };
+    recorded_time(object, annotation, field)
+}
+
+fn recorded_time(object: &DynamicObject, annotation: &str, field: &str) -> Option<Timestamp> {
     let record: serde_json::Value = serde_json::from_str(object.annotations().get(annotation)?).ok()?;
     record.pointer(field)?.as_str()?.parse().ok()
 }

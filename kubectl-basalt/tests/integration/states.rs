@@ -267,4 +267,11 @@ fn names_a_lost_quorum_and_its_vms() {
     assert!(text.lines().next().unwrap().contains("etcd has lost its quorum"), "{text}");
     assert!(text.contains("2 of 3 members are lost: the VM of Machine demo-kcp-84l6s is deleted"), "{text}");
     assert!(!text.contains("Delete the Machine"), "{text}");
+
+    let machine = state.objects.get_mut("DCSMachine/demo-kcp-fp5rf").unwrap();
+    set_condition(machine, json!({"type": "VMProvisioned", "status": "True", "reason": "Provisioned"}));
+    let record = json!({"missing_since": state.now}).to_string();
+    machine["metadata"]["annotations"]["infrastructure.cluster.x-k8s.io/dcs-record"] = json!(record);
+    let text = text::why(&state.explain(None).unwrap(), state.now).unwrap();
+    assert!(text.contains("demo-kcp-fp5rf is missing at the site"), "{text}");
 }
