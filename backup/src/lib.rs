@@ -3,7 +3,7 @@
 //!
 //! Only this process has the keys and the credentials of the store. Nodes get neither.
 
-pub mod controllers;
+mod controllers;
 mod data;
 mod export;
 pub mod manifests;

@@ -45,3 +45,13 @@ pub fn samples() -> String {
     let _ = encode(&mut text, &registry);
     text
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn has_the_metrics_of_the_alerts() {
+        let words = include_str!("../../deploy/monitoring/rules.yaml").split([' ', '(', ')', '{', '\n']);
+        let used: Vec<_> = words.filter(|word| word.starts_with("etcdbackup_")).collect();
+        assert!(!used.is_empty() && used.iter().all(|name| super::samples().contains(&format!("\n{name}{{"))));
+    }
+}

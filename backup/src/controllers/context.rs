@@ -8,7 +8,7 @@ use cluster_api::{
     paused,
     v1beta2::{Cluster, Machine},
 };
-use crypto::pki::{self, KeyPair};
+use crypto::pki::KeyPair;
 use etcd::{ConnectOptions, EtcdTimeouts};
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::Condition};
@@ -36,8 +36,6 @@ use crate::{
 pub const BY_CLUSTER: &str = "cluster";
 /// Requeue interval after a problem. Changes of Secrets and of the store trigger no reconcile.
 pub const RETRY: Duration = Duration::from_secs(15);
-/// Length of the name of a cluster's directory.
-const AUTHORITY_LENGTH: usize = 16;
 
 pub struct Context {
     pub backups: Informer<EtcdBackup>,
@@ -161,12 +159,11 @@ impl Context {
         } else {
             Backend::folder(&self.store_dir, backup.spec.folder.as_deref().unwrap_or_default())?
         };
-        let (namespace, cluster) = (backup.namespace().unwrap_or_default(), backup.spec.cluster_name.clone());
-        let hashes = pki::public_key_hashes(&self.key_pair(backup, Purpose::ClusterCa).await?.certificate);
-        let hashes = hashes
-            .map_err(|error| invalid(&Purpose::ClusterCa.secret_name(&cluster), &format!("is wrong: {error}")))?;
-        let authority = hashes.concat().trim_start_matches("sha256:").chars().take(AUTHORITY_LENGTH).collect();
-        Ok(Store::new(&root, key, Origin { namespace, cluster, authority }))
+        let (cluster, authority) = (&backup.spec.cluster_name, self.key_pair(backup, Purpose::ClusterCa).await?);
+        let origin = Origin::new(&backup.namespace().unwrap_or_default(), cluster, &authority.certificate);
+        let origin =
+            origin.map_err(|error| invalid(&Purpose::ClusterCa.secret_name(cluster), &format!("is wrong: {error}")))?;
+        Ok(Store::new(&root, key, origin))
     }
 
     /// Returns the settings for connections to the etcd of a cluster.
@@ -201,8 +198,11 @@ impl Context {
         let work = self.scratch.begin().await?;
         let time = self.next_second().await;
         let objects = objects::collect(self.writer.client(), backup).await?;
+        let machines = self.machines.by_index(BY_CLUSTER, &cluster_of(backup, &backup.spec.cluster_name));
+        let addresses =
+            machines.iter().filter_map(|it| Some((it.node_name()?.to_owned(), it.ip_addresses()))).collect();
         let workload::Member { client, version, forward } =
-            workload::choose_member(&workload, &options, attempt).await?;
+            workload::choose_member(&workload, &options, &addresses, attempt).await?;
         let stored = work.store(store, client, Subject { time, etcd: version, kubernetes, nodes, objects }).await;
         drop(forward);
         stored

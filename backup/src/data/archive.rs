@@ -16,6 +16,8 @@ use crate::{
 };
 
 const BUFFER: usize = 256 << 10;
+/// The lowest level of zlib-rs that compresses as well as `gzip -1`.
+const LEVEL: Compression = Compression::new(2);
 
 /// Checks that a snapshot ends with the SHA-256 of what precedes it.
 struct Checksum {
@@ -44,7 +46,7 @@ impl Checksum {
 /// Compresses and encrypts a snapshot, and returns its digest.
 pub fn seal(mut next_chunk: impl FnMut() -> Result<Option<Vec<u8>>>, key: &Key, to: &Path) -> Result<String> {
     let file = BufWriter::with_capacity(BUFFER, File::create(to).map_err(Problem::of_scratch)?);
-    let mut writer = GzEncoder::new(key.encrypt(file).map_err(Problem::of_scratch)?, Compression::fast());
+    let mut writer = GzEncoder::new(key.encrypt(file).map_err(Problem::of_scratch)?, LEVEL);
     let mut checksum = Checksum::new();
     while let Some(chunk) = next_chunk()? {
         checksum.update(&chunk);

@@ -39,7 +39,7 @@ pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>>
         pending.extend(listed.into_iter().map(|object| with_type(object, &resource)));
     }
     let suffixes = Purpose::for_control_plane(true).into_iter().map(Purpose::suffix);
-    let secrets = suffixes.chain(["kubeconfig", "encryption-provider"]);
+    let secrets = suffixes.chain(["kubeconfig", kubeadm::encryption::SUFFIX]);
     let secrets = secrets.map(|suffix| Reference::new("", "Secret", &namespace, &format!("{name}-{suffix}")));
     let cluster = Reference::new(CORE, "Cluster", &namespace, &name);
     let binding = Reference::new(ADDONS, "ClusterResourceSetBinding", &namespace, &name);

@@ -4,12 +4,10 @@ mod collect;
 mod references;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use kubeadm::encryption;
 use serde_json::Value;
 
 pub use self::{collect::collect, references::GROUPS};
-
-/// Where the DCS provider writes the configuration for encryption, and its name in a Secret.
-const ENCRYPTION: (&str, &str) = ("/etc/kubernetes/encryption-provider.conf", "encryption-provider.conf");
 
 /// Returns a text field, or an empty text.
 pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
@@ -54,9 +52,9 @@ impl<'a> Objects<'a> {
     /// the Secret of the DCS provider, which chooses the one in use. `None` if it may come from elsewhere, such as the VM
     /// template.
     pub fn encryption(self) -> Option<Vec<Value>> {
-        let Some(path) = self.api_server_argument("encryption-provider-config") else { return Some(Vec::new()) };
+        let Some(path) = self.api_server_argument(encryption::FLAG) else { return Some(Vec::new()) };
         let file = items(self.kubeadm(), "/files").find(|file| file["path"] == path);
-        let infrastructure = self.of_kind("DCSCluster").next().filter(|_| path == ENCRYPTION.0);
+        let infrastructure = self.of_kind("DCSCluster").next().filter(|_| path == encryption::PATH);
         file.or(infrastructure)?;
         let mut contents = Vec::new();
         if let Some(file) = file {
@@ -69,9 +67,9 @@ impl<'a> Objects<'a> {
             });
         }
         if let Some(infrastructure) = infrastructure {
-            let generated = format!("{}-encryption-provider", text(self.of_kind("Cluster").next()?, "/metadata/name"));
+            let generated = encryption::secret_name(text(self.of_kind("Cluster").next()?, "/metadata/name"));
             let name = infrastructure["spec"]["encryptionProviderConfigRef"]["name"].as_str();
-            contents.extend(self.secret(name.unwrap_or(&generated), ENCRYPTION.1));
+            contents.extend(self.secret(name.unwrap_or(&generated), encryption::KEY));
         }
         contents.iter().map(|content| serde_saphyr::from_slice(content).ok()).collect()
     }
@@ -104,11 +102,11 @@ mod tests {
                 json!({"kind": "Cluster", "metadata": {"name": "c"}}),
                 json!({"kind": "DCSCluster"}),
                 json!({"kind": "KubeadmControlPlane", "spec": spec}),
-                json!({"kind": "Secret", "metadata": {"name": secret}, "data": {ENCRYPTION.1: STANDARD.encode("secret")}}),
+                json!({"kind": "Secret", "metadata": {"name": secret}, "data": {encryption::KEY: STANDARD.encode("secret")}}),
             ])
             .encryption()
         };
-        let (path, generated) = (ENCRYPTION.0, "c-encryption-provider");
+        let (path, generated) = (encryption::PATH, "c-encryption-provider");
         assert_eq!(
             found(path, json!([{"path": path, "content": "file"}]), generated),
             Some(vec![json!("file"), json!("secret")])

@@ -101,16 +101,20 @@ impl Backend {
         Ok((files, found.common_prefixes.iter().filter_map(name).collect()))
     }
 
-    /// Returns a file, or `None` if it does not exist or is larger than `limit`.
+    /// Returns a file, or `None` if it does not exist. One that is larger than `limit` is refused.
     pub async fn read(&self, name: &str, limit: u64) -> Result<Option<Vec<u8>>> {
-        let read = async {
+        let get = async {
             match self.store.get(&self.file(name)).await {
-                Ok(file) if file.meta.size > limit => Ok(None),
                 Err(object_store::Error::NotFound { .. }) => Ok(None),
-                file => Ok(Some(file?.bytes().await?.into())),
+                file => file.map(Some),
             }
         };
-        call("read", read).await
+        let Some(file) = call("read", get).await? else { return Ok(None) };
+        if file.meta.size > limit {
+            let message = format!("The file {name} has more than {limit} bytes: choose another snapshot");
+            return Err(Reason::SnapshotUnusable.because(message));
+        }
+        Ok(Some(call("read", file.bytes()).await?.into()))
     }
 
     pub async fn write(&self, name: &str, content: Vec<u8>) -> Result<()> {
@@ -219,6 +223,15 @@ mod tests {
             assert!(of(wrong, None).unwrap_err().contains("spec.s3.endpoint"), "{wrong}");
         }
         assert!(of("192.0.2.1", Some(false)).unwrap_err().contains("pathStyle"));
+    }
+
+    #[tokio::test]
+    async fn distinguishes_a_large_file_from_a_missing_one() {
+        let root = tempfile::tempdir().unwrap();
+        let files = Backend::folder(root.path(), ".").unwrap();
+        files.write("file", vec![0; 2]).await.unwrap();
+        assert_eq!(files.read("other", 1).await.unwrap(), None);
+        assert!(files.read("file", 1).await.unwrap_err().message.contains("more than 1 bytes"));
     }
 
     #[test]

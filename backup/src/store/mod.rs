@@ -15,6 +15,7 @@ pub mod key;
 
 use std::io::{Read, Write};
 
+use crypto::pki;
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use manager::fault;
 use operations::backup::Snapshot;
@@ -31,6 +32,8 @@ use crate::{
 };
 
 const FORMAT: u64 = 1;
+/// Length of the name of a cluster's directory.
+const AUTHORITY_LENGTH: usize = 16;
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 const INDEX: &str = ".json";
 const CONTENTS: &str = ".objects.age";
@@ -49,6 +52,15 @@ pub struct Origin {
     pub namespace: String,
     pub cluster: String,
     pub authority: String,
+}
+
+impl Origin {
+    /// `certificate` is the cluster CA in PEM.
+    pub fn new(namespace: &str, cluster: &str, certificate: &str) -> std::result::Result<Self, pki::Error> {
+        let hashes = pki::public_key_hashes(certificate)?.concat();
+        let authority = hashes.trim_start_matches("sha256:").chars().take(AUTHORITY_LENGTH).collect();
+        Ok(Self { namespace: namespace.to_owned(), cluster: cluster.to_owned(), authority })
+    }
 }
 
 /// An encrypted description of a cluster at a time.

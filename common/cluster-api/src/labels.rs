@@ -42,6 +42,9 @@ pub const CERTIFICATES_EXPIRY: &str = "machine.cluster.x-k8s.io/certificates-exp
 pub const REMEDIATE_MACHINE: &str = "cluster.x-k8s.io/remediate-machine";
 /// Annotation on Machines that health checks must not remediate.
 pub const SKIP_REMEDIATION: &str = "cluster.x-k8s.io/skip-remediation";
+/// Annotation of a Machine or its infrastructure, from the published DCS provider. With the value `true`, the VM keeps
+/// running and its address remains in use when the Machine is deleted.
+pub const RETAIN_VM: &str = "cpaas.io/retain-vm";
 /// Annotation on Machines that are deleted without draining their Node.
 pub const EXCLUDE_DRAINING: &str = "machine.cluster.x-k8s.io/exclude-node-draining";
 /// Annotation on Machines that are deleted without waiting for the volumes of their Node.

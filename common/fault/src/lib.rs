@@ -69,7 +69,8 @@ pub async fn around<F: Future>(effect: &'static str, work: F) -> F::Output {
     outcome
 }
 
-/// Returns the names of the effects in the source files below a directory, sorted. Tests compare them with the lists.
+/// Returns the name of each effect in the source files below a directory, sorted, and as often as it occurs. Tests
+/// compare them with the lists.
 pub fn effects_in(folder: &Path) -> std::io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -84,7 +85,6 @@ pub fn effects_in(folder: &Path) -> std::io::Result<Vec<String>> {
         }
     }
     names.sort();
-    names.dedup();
     Ok(names)
 }
 

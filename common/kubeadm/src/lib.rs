@@ -3,6 +3,7 @@
 
 pub mod api;
 pub mod config;
+pub mod encryption;
 pub mod kubeconfig;
 pub mod pki;
 pub mod restore;

@@ -30,8 +30,9 @@ while true; do
     mkfifo incoming/input
     timeout 30m openssl s_server -quiet -naccept 1 -accept "$port" -alpn "$restore" \
         -cert "$pki/etcd/server.crt" -key "$pki/etcd/server.key" \
-        -verifyCAfile "$pki/etcd/ca.crt" -Verify 1 -verify_return_error -verify_quiet <> incoming/input |
-        tar --extract --no-same-owner --directory incoming 2> incoming/errors || true
+        -verifyCAfile "$pki/etcd/ca.crt" -Verify 1 -verify_return_error -verify_quiet \
+        <> incoming/input 2>> incoming/errors |
+        tar --extract --no-same-owner --directory incoming 2>> incoming/errors || true
     # A connection without data is a probe.
     if [ -e incoming/member ]; then
         cat incoming/errors >&2

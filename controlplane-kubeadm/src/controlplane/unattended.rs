@@ -31,7 +31,8 @@ pub(super) fn register(manager: &mut Manager, caches: &Caches) {
         .watches(&caches.control_planes, move |old, new| {
             let has_changed = old.map(ResourceExt::annotations) != new.map(ResourceExt::annotations)
                 || old.map(|it| &it.metadata.deletion_timestamp) != new.map(|it| &it.metadata.deletion_timestamp);
-            all.all().iter().filter(|_| has_changed).map(|restore| ObjectKey::of(&**restore)).collect()
+            let restores = if has_changed { all.all() } else { Vec::new() };
+            restores.iter().map(|restore| ObjectKey::of(&**restore)).collect()
         });
 }
 

@@ -9,6 +9,9 @@ use std::{
 use anyhow::{Context, Result};
 use fault::CrashPosition;
 
+/// The effects of the add-on for backups, one in each line.
+pub const BACKUP_EFFECTS: &str = include_str!("../../../backup/effects.txt");
+
 /// A crash before or after an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CrashPoint {
@@ -24,7 +27,7 @@ impl CrashPoint {
         let effects = bootstrap_kubeadm::config::EFFECTS.iter().copied();
         let effects = effects.chain(controlplane_kubeadm::controlplane::EFFECTS.iter().copied());
         let effects = effects.chain(dcs_controller::effects()).chain(dcs_adapter::fault::EFFECTS.iter().copied());
-        Self::of(effects.chain(backup::controllers::EFFECTS.iter().copied())).collect()
+        Self::of(effects.chain(BACKUP_EFFECTS.lines())).collect()
     }
 
     /// Returns the crash points of these effects.

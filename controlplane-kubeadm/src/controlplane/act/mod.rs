@@ -381,8 +381,9 @@ mod tests {
     #[test]
     fn lists_every_effect_and_has_them_all_in_this_folder() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let found = fault::effects_in(&sources.join("controlplane/act")).unwrap();
+        let mut found = fault::effects_in(&sources.join("controlplane/act")).unwrap();
         assert_eq!(found, fault::effects_in(&sources).unwrap());
+        found.dedup();
         let mut listed = EFFECTS.to_vec();
         listed.sort_unstable();
         assert_eq!(found, listed);

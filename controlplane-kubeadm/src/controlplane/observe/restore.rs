@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use cluster_api::conditions;
+use cluster_api::{conditions, labels::RETAIN_VM};
 use etcd::ConnectOptions;
 use futures::future::join_all;
 use kube::ResourceExt;
@@ -21,9 +21,6 @@ use super::{
     BY_CLUSTER, Caches, ManagementState, WorkloadInspection,
 };
 use crate::workload::{Answer, EtcdAccess};
-
-/// Annotation with which the DCS provider keeps the VM of a deleted Machine.
-const RETAIN_VM: &str = "cpaas.io/retain-vm";
 
 /// Returns the key of the Cluster of a restore.
 pub fn cluster_of(restore: &EtcdRestore) -> ObjectKey {

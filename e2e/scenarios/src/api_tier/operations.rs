@@ -51,7 +51,8 @@ pub async fn metrics_exist(
     let from_objects = state_metrics(&monitoring)?;
     // There is no site here. A test of the adapter checks the metrics of calls to sites.
     missing.retain(|name| !from_objects.contains(name) && !name.starts_with("dcs_site_"));
-    missing.retain(|name| !backup::metrics::samples().contains(&format!("\n{name}{{")));
+    // Nor is there a backup. A test of the add-on checks its metrics.
+    missing.retain(|name| !name.starts_with("etcdbackup_"));
     wait::until(TIMEOUT, async || {
         for (installed, _) in managers.iter() {
             let request = client.get(format!("https://127.0.0.1:{}/metrics", installed.diagnostics_port()));

@@ -123,6 +123,8 @@ enum Run {
     LostQuorum,
     /// A healthy cluster returns to a snapshot, and then loses its quorum.
     Recovery,
+    /// A rollback meets unusable files, a full pool, a closed port, a full store and reboots.
+    RecoveryObstacles,
     /// A new management cluster takes a cluster over from its backup.
     LostManagement,
     /// A snapshot is restored on a QEMU guest with the node image.
@@ -277,6 +279,11 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::Recovery,
     },
     Scenario {
+        name: "recovery with obstacles: bad input, reboots, and a rollout",
+        clusters: &[(32, 1, 2, BootFormat::Ignition)],
+        run: Run::RecoveryObstacles,
+    },
+    Scenario {
         name: "recovery from a lost management cluster",
         clusters: &[(30, 1, 1, BootFormat::Ignition)],
         run: Run::LostManagement,
@@ -390,7 +397,9 @@ impl Scenario {
             }
             Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum => guests == Guests::Memory,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
-            Run::Recovery | Run::LostManagement | Run::RestoreOnNodeImage => guests == Guests::Sandbox,
+            Run::Recovery | Run::RecoveryObstacles | Run::LostManagement | Run::RestoreOnNodeImage => {
+                guests == Guests::Sandbox
+            }
             Run::CloudInit | Run::NodeImage | Run::PlainImage | Run::PublishedOnNodeImage => guests == Guests::Sandbox,
             _ => guests != Guests::Qemu,
         }
@@ -400,10 +409,11 @@ impl Scenario {
         match self.run {
             Run::Conformance if guests == Guests::Sandbox => &[Need::Backup],
             Run::Recovery | Run::LostManagement => &[Need::Backup, Need::Minio],
+            Run::RecoveryObstacles => &[Need::Backup],
             Run::Manual => &[Need::Jq],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
-            Run::SelfHosted => &[Need::Release],
+            Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
             Run::Upgrade => &[Need::PreviousKubernetes],
             Run::NodeImage | Run::PublishedOnNodeImage => &[Need::NodeImage],
             Run::RestoreOnNodeImage => &[Need::Backup, Need::NodeImage],
@@ -485,6 +495,7 @@ impl Scenario {
             Run::Mistakes => mistakes::run(environment, &shapes[0], progress).await?,
             Run::LostQuorum => quorum::run(environment, &shapes[0], progress).await?,
             Run::Recovery => recovery::with_crashes(environment, &shapes[0], progress).await?,
+            Run::RecoveryObstacles => recovery::with_obstacles(environment, &shapes[0], progress).await?,
             Run::LostManagement => recovery::take_over(environment, &shapes[0], progress).await?,
             Run::RestoreOnNodeImage => recovery::on_node_image(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,

@@ -6,15 +6,16 @@ use anyhow::{Context, Result, bail, ensure};
 use oci_image::{Compression, Image, Layer};
 use serde_json::json;
 use tokio::process::Command;
-use xtask::{fleet::Managers, paths, progress::Progress, providers::PROVIDERS, repository::DEFAULT_REGISTRY};
+use xtask::{fleet::Managers, paths, progress::Progress, providers::RELEASED, repository::DEFAULT_REGISTRY};
 
-use super::{doctor, steps, workload};
+use super::{doctor, recovery, steps, workload};
 use crate::{cluster::Shape, environment::Environment, invariants, management, manifests, process, providers::DCS};
 
 /// Image of the core provider in upstream's manifests.
 const CORE_IMAGE: (&str, &str) = ("gcr.io/k8s-staging-cluster-api/cluster-api-controller", "main");
 
-/// Installs the providers in the first cluster, which then creates the second one, manages itself, and scales itself.
+/// Installs the providers in the first cluster, which then creates and restores the second one, manages itself, and
+/// scales itself.
 pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     let [own, other] = shapes else { bail!("this scenario needs two clusters") };
     let first = environment.management.kubeconfig.clone();
@@ -38,6 +39,7 @@ async fn move_and_return(
     name_site(environment).await?;
     create(environment, other, format!("https://vrm:{}", environment.network.site), progress).await?;
     workload::check(environment, other, progress).await?;
+    recovery::in_pod(environment, other, progress).await?;
 
     manage_with(environment, first.clone()).await?;
     move_to(environment, itself, &own, progress).await?;
@@ -94,7 +96,7 @@ async fn import_images(environment: &Environment, shape: &Shape, progress: &Prog
     };
     oci_image::write_layout(&core, CORE_IMAGE.1, vec![image])?;
     let mut images = vec![(CORE_IMAGE.0.to_owned(), core)];
-    for provider in &PROVIDERS {
+    for provider in RELEASED {
         let version = provider.version()?;
         for (name, _) in provider.images {
             images.push((format!("{DEFAULT_REGISTRY}/{name}"), releases.join(format!("{name}-{version}"))));

@@ -65,7 +65,7 @@ pool-remove-request: a request to release an entry
 record-endpoint: the control plane provider writes it
 record-restore: a recovery; crashed with --soak
 record-source: a recovery; crashed with --soak
-release-restore: a restore that is deleted while it runs
+release-restore: a recovery; crashed with --soak
 remediation-hand-over: a MachineHealthCheck that requests restarts
 remediation-request-restart: a MachineHealthCheck that requests restarts
 remediation-status: a MachineHealthCheck that requests restarts

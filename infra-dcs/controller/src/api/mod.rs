@@ -52,9 +52,6 @@ pub const ADDRESS_CLAIM_LABEL: &str = "infrastructure.cluster.x-k8s.io/dcs-addre
 pub const STALLED: &str = "Stalled";
 /// Finalizers of the garbage collector, which it removes when the dependents of an object are deleted or orphaned.
 const COLLECTOR_FINALIZERS: [&str; 2] = ["foregroundDeletion", "orphan"];
-/// Annotation of a Machine or `DCSMachine`. With the value `true`, the VM keeps running and the pool entry remains in
-/// use when the machine is deleted.
-pub const RETAIN_VM: &str = "cpaas.io/retain-vm";
 /// Annotation of a `DCSMachine` and of templates for it. With the value `true`, the VMs of its `MachineDeployment` run on
 /// different hosts. Core Cluster API copies it from the `MachineDeployment` to existing machines.
 pub const ANTI_AFFINITY: &str = "infrastructure.cluster.x-k8s.io/anti-affinity";

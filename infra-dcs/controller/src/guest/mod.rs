@@ -14,6 +14,7 @@ mod virtual_address;
 use std::net::IpAddr;
 
 use dcs_proto::v1;
+pub use kubeadm::encryption::PATH as ENCRYPTION_PATH;
 use zeroize::Zeroizing;
 
 use crate::api::{
@@ -26,8 +27,6 @@ pub use disks::{
 };
 pub use virtual_address::is_served_by_user;
 
-/// Path of the API server's encryption configuration.
-pub const ENCRYPTION_PATH: &str = "/etc/kubernetes/encryption-provider.conf";
 /// Path of the script that sets up the disks. Manifests may call it again in `preKubeadmCommands`.
 pub const DISK_SETUP_PATH: &str = "/etc/disk-setup.sh";
 /// Path of the script that waits for the address of the node.

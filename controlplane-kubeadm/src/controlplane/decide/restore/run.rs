@@ -80,8 +80,7 @@ fn prepare(facts: &Facts, restore: &RestoreFacts, progress: &Progress, name: &st
         }
         Some(new) => {
             let state = conditions::get(&new.conditions, INFRASTRUCTURE).map_or("it is new", |vm| &vm.message);
-            let cure = if state.contains("pool") { "; deleting a Machine of the plan frees its entry" } else { "" };
-            wait(reason::IN_PROGRESS, format!("Machine {name} waits for its VM: {state}{cure}"))
+            wait(reason::IN_PROGRESS, format!("Machine {name} waits for its VM: {state}"))
         }
     })
 }

@@ -1,6 +1,7 @@
 //! Backups, restores and repairs on real nodes, with the commands of the manual.
 
 pub mod bench;
+mod obstacles;
 mod user;
 
 use std::{collections::BTreeSet, fs, time::Duration};
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::progress::Progress;
 
+pub use self::obstacles::with_obstacles;
 use self::user::User;
 use super::{
     clusterctl, idle,
@@ -76,7 +78,7 @@ pub async fn with_crashes(environment: &mut Environment, shape: &Shape, progress
     let mut user = User::new(environment, shape, progress)?;
     let _minio = start_minio(environment, &mut user)?;
     user.install(environment).await?;
-    let effects = backup::controllers::EFFECTS.iter().copied().filter(|effect| *effect != "delete-objects");
+    let effects = crate::crash_points::BACKUP_EFFECTS.lines().filter(|effect| *effect != "delete-objects");
     environment.crash_points.arm(&CrashPoint::of(effects.chain(RESTORE_EFFECTS)).collect::<Vec<_>>())?;
     write(environment, shape, "before").await?;
     user.follow(environment, "age-keygen").await?;
@@ -188,16 +190,32 @@ async fn refuse_mistakes(environment: &mut Environment, user: &User<'_>, snapsho
     user.run(environment, &format!("cp intact {file}")).await.map(drop)
 }
 
+/// The add-on runs in its Pod, in the cluster that is the management cluster now. It rolls another cluster back.
+pub async fn in_pod(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    let mut user = User::new(environment, shape, progress)?;
+    let _minio = start_minio(environment, &mut user)?;
+    user.add_provider(environment).await?;
+    write(environment, shape, "before").await?;
+    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "s3:").await?;
+    newest_snapshot(environment, &user).await?;
+    write(environment, shape, "after").await?;
+    user.follow(environment, "--snapshot latest").await?;
+    expect(environment, shape, &["before"]).await?;
+    steps::available(environment, shape, progress).await.map(drop)
+}
+
 fn start_minio(environment: &Environment, user: &mut User<'_>) -> Result<Process> {
-    const ADDRESS: &str = "127.0.0.1:9000";
+    // Pods reach this address, which exists only in the network namespace of the environment.
+    let address = format!("{}:9000", environment.network.site_address());
     let data = environment.dir.join("minio");
     fs::create_dir_all(data.join("backups"))?;
     let mut minio = Command::new("minio");
-    minio.args(["server", "--quiet", "--address", ADDRESS]).arg(&data).env("HOME", &environment.dir);
+    minio.args(["server", "--quiet", "--address", &address]).arg(&data).env("HOME", &environment.dir);
     minio.envs([("MINIO_ROOT_USER", "tester"), ("MINIO_ROOT_PASSWORD", "canary-of-the-store")]);
     minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
     let values = [
-        ("https://s3.example.com", &*format!("http://{ADDRESS}")),
+        ("https://s3.example.com", &*format!("http://{address}")),
         ("=ID", "=tester"),
         ("=SECRET", "=canary-of-the-store"),
     ]

@@ -57,10 +57,15 @@ impl<'a> User<'a> {
             fs::create_dir(environment.dir.join("store"))?;
             symlink(etcd::directory(etcd::PINNED, self.progress)?, environment.dir.join("etcd-releases"))?;
         }
+        self.add_provider(environment).await?;
+        environment.add_managers(&[BACKUP], &Setup::default()).await
+    }
+
+    /// Creates the objects of the add-on.
+    pub async fn add_provider(&self, environment: &mut Environment) -> Result<()> {
         // While the namespace of its last probe is being deleted, clusterctl takes cert-manager for missing.
         self.run(environment, "kubectl wait --for=delete --timeout=2m namespace/cert-manager-test").await?;
-        self.follow(environment, "--addon backup").await?;
-        environment.add_managers(&[BACKUP], &Setup::default()).await
+        self.follow(environment, "--addon backup").await.map(drop)
     }
 
     /// Runs the first block of the manual that contains a text, and returns its output.

@@ -14,7 +14,8 @@ use cluster_api::{
 };
 use k8s_openapi::{ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kube::ResourceExt;
-use kubeadm::api::v1beta2::KubeadmConfig;
+pub use kubeadm::encryption::KEY;
+use kubeadm::{api::v1beta2::KubeadmConfig, encryption};
 use manager::{ReconcileError, Writer};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -23,12 +24,9 @@ pub use source::{Candidates, Source, choose};
 
 use crate::{controllers::owners, guest::ENCRYPTION_PATH};
 
-/// Key of the configuration in the Secret.
-pub const KEY: &str = "encryption-provider.conf";
-
 /// Returns the name of the generated Secret.
 pub fn secret_name(cluster: &Cluster) -> String {
-    format!("{}-encryption-provider", cluster.name_any())
+    encryption::secret_name(&cluster.name_any())
 }
 
 /// Returns a Secret with a new encryption key.
@@ -53,7 +51,7 @@ pub fn new_secret(cluster: &Cluster) -> Result<Secret, ReconcileError> {
 
 /// Returns whether this provider has generated a Secret. Users and other implementations of this API supply the others.
 pub fn is_generated(secret: &Secret) -> bool {
-    secret.type_.as_deref() == Some(labels::SECRET_TYPE) && secret.name_any().ends_with("-encryption-provider")
+    secret.type_.as_deref() == Some(labels::SECRET_TYPE) && secret.name_any().ends_with(&encryption::secret_name(""))
 }
 
 /// Returns the KubeadmConfig of a Machine; `None` if it has none.
@@ -66,7 +64,7 @@ pub async fn config_of(writer: &Writer, machine: &Machine) -> Result<Option<Kube
 /// Returns whether the API server of a control plane machine may encrypt. It does not if no argument, patch or command
 /// of its KubeadmConfig names the flag.
 pub fn may_encrypt(config: Option<&KubeadmConfig>) -> bool {
-    config.is_none_or(|config| json!(config.spec).to_string().contains("encryption-provider-config"))
+    config.is_none_or(|config| json!(config.spec).to_string().contains(encryption::FLAG))
 }
 
 /// Describes how to replace the lost Secret of a cluster whose key is in use.

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::conditions::{ConditionUpdate, Status};
+use cluster_api::{
+    conditions::{ConditionUpdate, Status},
+    labels::RETAIN_VM,
+};
 use dcs_proto::v1::PowerState;
 use jiff::{SignedDuration, Timestamp};
 
@@ -16,7 +19,7 @@ use super::{
     task::{Progress, progress},
 };
 use crate::{
-    api::{self, RETAIN_VM, condition_types},
+    api::{self, condition_types},
     controllers::machine::media::{self, MediaDeletion},
     records::ip_claims,
 };

@@ -4,6 +4,7 @@
 //! The record is built from the status, the pool and the VM. It keeps the IP address claimed and lets a deletion find
 //! the VM.
 
+use cluster_api::labels::RETAIN_VM;
 use dcs_proto::v1;
 
 use super::{
@@ -13,7 +14,7 @@ use super::{
     plan::{MISSING, plan, require, wait},
 };
 use crate::{
-    api::{DCSIpHostnamePool, RETAIN_VM, condition_types, machine::NetworkConfig, pool::PoolEntry},
+    api::{DCSIpHostnamePool, condition_types, machine::NetworkConfig, pool::PoolEntry},
     records::{
         ip_claims,
         machine::{Attempt, MachineRecord, Placement},

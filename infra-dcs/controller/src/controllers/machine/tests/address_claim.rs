@@ -1,9 +1,9 @@
 //! Addresses of IPAM providers.
 
-use cluster_api::ipam::IPAddressSpec;
+use cluster_api::{ipam::IPAddressSpec, labels::RETAIN_VM};
 
 use super::*;
-use crate::api::{ADDRESS_CLAIM_FINALIZER, RETAIN_VM, machine::NetworkConfig};
+use crate::api::{ADDRESS_CLAIM_FINALIZER, machine::NetworkConfig};
 
 /// Returns a machine that gets its address from an IPAM provider. `claim` has these finalizers and this status.
 fn machine(fixture: Fixture, claim: Option<(&[&str], Value)>) -> Fixture {

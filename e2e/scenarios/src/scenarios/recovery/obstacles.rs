@@ -1,0 +1,180 @@
+//! A rollback from Git, in which each step meets an obstacle first.
+
+use anyhow::{Context, Result, ensure};
+use kube::ResourceExt;
+use reqwest::Method;
+use serde_json::json;
+use xtask::progress::Progress;
+
+use super::{TIMEOUT, expect, newest_snapshot, user::User, write};
+use crate::{
+    cluster::Shape,
+    crash_points::CrashPoint,
+    environment::Environment,
+    invariants,
+    scenarios::steps::{self, run_on},
+    wait,
+};
+
+/// Refuses unusable snapshots, waits for a pool entry, a port and space, survives reboots, and ends with a rollout.
+pub async fn with_obstacles(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    steps::create(environment, shape, progress).await?;
+    let mut user = User::new(environment, shape, progress)?;
+    user.install(environment).await?;
+    // The environment has its own mount namespace.
+    user.run(environment, "mkdir ../store/small && mount --types tmpfs --options size=16M store ../store/small")
+        .await?;
+    user.values.push(("folder: clusters", "folder: small".to_owned()));
+    write(environment, shape, "before").await?;
+    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "folder: ").await?;
+    let snapshot = newest_snapshot(environment, &user).await?;
+    write(environment, shape, "after").await?;
+    // The snapshot has the Node of a worker that no longer exists.
+    steps::scale(environment, &mut user.shape, 1, 1, progress).await?;
+    let machines = machine_names(environment, shape).await?;
+    refuse_unusable_snapshots(environment, &user, &snapshot).await?;
+
+    let manifest = json!({
+        "apiVersion": "operations.cluster.x-k8s.io/v1alpha1", "kind": "EtcdRestore", "metadata": {"name": shape.name},
+        "spec": {"clusterName": shape.name, "snapshot": snapshot},
+    });
+    let (name, machine) = (&shape.name, format!("{}-cp-2", shape.name));
+    let pool = format!("dcsiphostnamepool {name}-cp-pool");
+    let rule = format!("to {} dport 2379 prohibit", shape.control_plane_addresses()[1]);
+    let obstruct = format!(
+        "entries=$(kubectl get {pool} --output jsonpath={{.spec.pool}})
+         echo \"{{\\\"spec\\\": {{\\\"pool\\\": $entries}}}}\" > entries
+         kubectl patch {pool} --type json --patch '[{remove}, {remove}]'
+         ip rule add {rule}
+         ! cat /dev/zero > ../store/small/filler
+         echo '{manifest}' > restore.json
+         kubectl apply --filename restore.json
+         id=$(kubectl wait etcdrestore/{name} --timeout 2m --for jsonpath={{.status.plan.id}} --output jsonpath={{.status.plan.id}})
+         sed --in-place \"s/\\\"snapshot\\\"/\\\"confirm\\\":\\\"$id\\\",&/\" restore.json
+         kubectl apply --filename restore.json",
+        remove = json!({"op": "remove", "path": "/spec/pool/1"}),
+    );
+    user.run(environment, &obstruct).await?;
+    waits(environment, &user, "Preparing", "add entries").await?;
+    user.run(environment, &format!("kubectl patch {pool} --type merge --patch-file entries")).await?;
+    waits(environment, &user, "Preparing", "open that port").await?;
+    reboot_when(environment, shape, &machine, "pgrep -x openssl").await?;
+    user.run(environment, &format!("ip rule delete {rule}")).await?;
+    waits(environment, &user, "Saving", "free space").await?;
+    reboot_when(environment, shape, &machine, "pgrep -x openssl").await?;
+    let now = machine_names(environment, shape).await?;
+    ensure!(machines.iter().all(|it| now.contains(it)), "the Machines {machines:?} have become {now:?}");
+
+    user.run(environment, "rm ../store/small/filler").await?;
+    waits(environment, &user, "Fencing", "").await?;
+    reboot_when(environment, shape, &machine, "pgrep -x openssl").await?;
+    // kubeadm is interrupted with the only copy of the data.
+    reboot_when(environment, shape, &machine, "test -e /etc/kubernetes/manifests/etcd.yaml").await?;
+    waits(environment, &user, "Completed", "").await?;
+    expect(environment, shape, &["before"]).await?;
+    steps::available(environment, &user.shape, progress).await?;
+    steps::nodes_ready(environment, &user.shape, progress).await?;
+
+    apply_again(environment, &user).await?;
+    let restored = machine_names(environment, shape).await?;
+    user.run(environment, &format!("clusterctl alpha rollout restart kubeadmcontrolplane/{name}-kcp")).await?;
+    let old = restored.iter().find(|it| it.contains("-kcp-")).context("there is no control plane Machine")?;
+    user.run(environment, &format!("kubectl wait machine/{old} --for delete --timeout 10m")).await?;
+    steps::available(environment, &user.shape, progress).await?;
+    expect(environment, shape, &["before"]).await?;
+    invariants::hold(environment, &user.shape).await?;
+    steps::delete(environment, &user.shape, progress).await
+}
+
+/// Each case spoils the snapshot or the settings, and names what the refusal must contain.
+async fn refuse_unusable_snapshots(environment: &mut Environment, user: &User<'_>, snapshot: &str) -> Result<()> {
+    let Shape { name, namespace, .. } = &user.shape;
+    let edit = |script: &str| {
+        format!(
+            "age --decrypt --identity backup.key $file.objects.age | sed '{script}' > edited
+             age --encrypt --identity backup.key edited > $file.objects.age"
+        )
+    };
+    let set = |spec: &str| format!("kubectl patch etcdbackup {name} --type merge --patch '{{\"spec\": {spec}}}'");
+    let other_key = format!(
+        "age-keygen --output other.key && kubectl create secret generic {name}-other --from-file other.key \
+         --dry-run=client --output json | kubectl apply --filename -\n{}",
+        set(&format!(r#"{{"keySecretName": "{name}-other"}}"#))
+    );
+    let unreachable = format!(
+        "kubectl create secret generic {name}-s3 --from-literal AWS_ACCESS_KEY_ID=a --from-literal AWS_SECRET_ACCESS_KEY=b\n{}",
+        set(&format!(
+            r#"{{"folder": null, "s3": {{"endpoint": "127.0.0.1:1", "bucket": "none", "secretName": "{name}-s3"}}}}"#
+        ))
+    );
+    let settings = set(&format!(r#"{{"keySecretName": "{name}-backup-key", "folder": "small", "s3": null}}"#));
+    user.run(environment, &format!("kubectl basalt backup {name}")).await?;
+    for (spoil, cause) in [
+        ("cp $(ls $folder/*.db.gz.age | tail -1) $file.db.gz.age".to_owned(), "of another snapshot"),
+        (edit(&format!(r#"s/"cluster":"{name}"/"cluster":"other"/"#)), "belongs to another cluster"),
+        (edit(r#"s/"format":1/"format":2/"#), "upgrade the add-on"),
+        (unreachable, "check that the store answers"),
+        (other_key, "key"),
+    ] {
+        let commands = format!(
+            "folder=$(echo ../store/small/{namespace}/{name}/*) && file=$folder/{snapshot}
+             mkdir --parents intact && cp $file.* intact
+             {spoil}
+             ! kubectl basalt restore {name} --snapshot {snapshot}
+             cp intact/* $folder && {settings}"
+        );
+        let output = user.run(environment, &commands).await?;
+        let refusal = output.lines().rev().skip_while(|line| *line != "Nothing was changed.").nth(1);
+        ensure!(refusal.is_some_and(|line| line.contains(cause)), "the refusal does not contain {cause}:\n{output}");
+    }
+    Ok(())
+}
+
+/// Git applies the confirmed manifest again, also after its object was deleted. Then a restore is deleted while it runs.
+async fn apply_again(environment: &mut Environment, user: &User<'_>) -> Result<()> {
+    let (name, before) = (&user.shape.name, machine_names(environment, &user.shape).await?);
+    user.run(environment, "kubectl apply --filename restore.json").await?;
+    waits(environment, user, "Completed", "").await?;
+    user.run(environment, "kubectl delete --filename restore.json && kubectl apply --filename restore.json").await?;
+    waits(environment, user, "Planning", "spec.confirm is not the ID of the current plan").await?;
+
+    environment.crash_points.arm(&CrashPoint::of(["release-restore"].into_iter()).collect::<Vec<_>>())?;
+    let confirm = format!(
+        r#"id=$(kubectl get etcdrestore {name} --output jsonpath={{.status.plan.id}})
+           kubectl patch etcdrestore {name} --type merge --patch "{{\"spec\": {{\"confirm\": \"$id\"}}}}""#
+    );
+    user.run(environment, &confirm).await?;
+    waits(environment, user, "Preparing", "waits for its VM").await?;
+    user.run(environment, "kubectl delete --filename restore.json").await?;
+    wait::until(TIMEOUT, async || {
+        environment.check_processes()?;
+        let now = machine_names(environment, &user.shape).await?;
+        Ok(wait::met(now == before, || format!("the Machines {before:?} have become {now:?}")))
+    })
+    .await?;
+    let unreached = environment.disarm().await?;
+    ensure!(unreached.is_empty(), "no process reached these crash points: {unreached:?}");
+    Ok(())
+}
+
+/// Waits until the restore has a phase, and a message that contains a text.
+async fn waits(environment: &mut Environment, user: &User<'_>, phase: &str, text: &str) -> Result<()> {
+    let state = r#"{.status.phase} {.status.conditions[?(@.type=="Ready")].message}"#;
+    let get = format!("kubectl get etcdrestore {} --output jsonpath='{state}'", user.shape.name);
+    let command = format!(
+        "for _ in $(seq 300); do {get} > state; ! grep '^{phase} .*{text}' state || exit 0; sleep 1; done; cat state; exit 1"
+    );
+    user.run(environment, &command).await.map(drop)
+}
+
+/// Resets a VM as soon as a command succeeds in it.
+async fn reboot_when(environment: &Environment, shape: &Shape, vm: &str, command: &str) -> Result<()> {
+    wait::until(TIMEOUT, async || Ok(run_on(environment, shape, vm, command).await.map_err(|error| error.to_string())))
+        .await?;
+    environment.site.request(Method::POST, &format!("vms/{vm}/reboot"), &json!({})).await
+}
+
+async fn machine_names(environment: &Environment, shape: &Shape) -> Result<Vec<String>> {
+    Ok(steps::machines(environment, shape).await?.iter().map(ResourceExt::name_any).collect())
+}
