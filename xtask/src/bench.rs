@@ -30,6 +30,7 @@ pub fn backup(assets: &Assets, progress: &Progress) -> Result<ExitCode> {
     let mut e2e = with_nodes(assets, progress)?;
     packages::ensure_for_test("age", progress)?;
     etcd::directory(etcd::PINNED, progress)?;
+    crate::environment::build_backup(Build::Release, progress)?;
     Err(e2e.arg("backup").exec()).context("cannot start the measurement")
 }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+pub use xtask::toolchain::Build;
 use xtask::{
     command, host, packages, paths,
     progress::Progress,
@@ -16,7 +17,6 @@ use xtask::{
 
 /// Binaries of this project that an environment runs.
 const BINARIES: &[&str] = &[
-    "basalt-backup",
     "basalt-bootstrap-kubeadm",
     "basalt-controlplane-kubeadm",
     "basalt-dcs-adapter",
@@ -80,24 +80,6 @@ impl Prepared {
     }
 }
 
-/// Build profile of this project's binaries.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Build {
-    /// For tests and the demo: compiles faster.
-    Debug,
-    /// For benchmarks: the profile of releases.
-    Release,
-}
-
-impl Build {
-    fn folder(self) -> &'static str {
-        match self {
-            Self::Debug => "debug",
-            Self::Release => "release",
-        }
-    }
-}
-
 /// Builds the binaries of this project and of third parties. `sandboxes` also builds the base of the guest image, which
 /// requires root.
 pub fn prepare(
@@ -108,11 +90,11 @@ pub fn prepare(
     progress: &Progress,
 ) -> Result<Prepared> {
     if sandboxes { packages::ensure(progress) } else { packages::ensure_build_tools(progress) }?;
-    let (binaries, images) = (paths::target().join(build.folder()), paths::cache().join("images"));
+    let (binaries, images) = (paths::target().join(folder(build)), paths::cache().join("images"));
     // All three have long phases that use one core or none, so running them at the same time saves time.
     let toolchain = thread::scope(|scope| {
-        let toolchain = scope.spawn(|| toolchain::ensure(assets, needs, progress));
-        build_products(build, progress)?;
+        let toolchain = scope.spawn(|| toolchain::ensure(assets, needs, build, progress));
+        build_products(BINARIES, build, progress)?;
         if sandboxes {
             let stage = progress.stage("base of the guest image");
             let mut base = Command::new(binaries.join("basalt-dcs-simulator"));
@@ -134,20 +116,32 @@ pub fn sandbox_problem() -> Option<String> {
     (!problems.is_empty()).then(|| problems.join("; "))
 }
 
-fn build_products(build: Build, progress: &Progress) -> Result<()> {
-    let stage = progress.stage(format!("cargo build ({})", build.folder()));
+fn folder(build: Build) -> &'static str {
+    match build {
+        Build::Debug => "debug",
+        Build::Release => "release",
+    }
+}
+
+/// Builds the add-on for backups, whose dependencies the demo does not need.
+pub fn build_backup(build: Build, progress: &Progress) -> Result<()> {
+    build_products(&["basalt-backup"], build, progress)
+}
+
+fn build_products(binaries: &[&str], build: Build, progress: &Progress) -> Result<()> {
+    let stage = progress.stage(format!("cargo build ({})", folder(build)));
     let mut cargo = command::cargo();
     cargo.args(["build", "--locked", "--workspace"]);
-    for binary in BINARIES {
+    for binary in binaries {
         cargo.args(["--bin", binary]);
     }
     match build {
-        // The examples enable the same features of dependencies as tests do, so the demo and the tests share one build.
-        Build::Debug => cargo.arg("--examples"),
+        // Any example enables the same features of dependencies as tests do, so the demo and the tests share one build.
+        Build::Debug => cargo.args(["--example", "proto-check"]),
         Build::Release => cargo.arg("--release"),
     };
     command::run(&mut cargo, &stage)?;
-    stage.done(format!("{} binaries", BINARIES.len()));
+    stage.done("");
     Ok(())
 }
 

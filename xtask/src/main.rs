@@ -216,7 +216,8 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Release(options) => release::run(&options, &progress).map(|()| ExitCode::SUCCESS),
         Task::Image(options) => image::run(&options, &progress).map(|()| ExitCode::SUCCESS),
         Task::Toolchain(Assets { assets }) => {
-            let bin = toolchain::ensure(assets.as_deref(), toolchain::Needs::NODES, &progress)?;
+            let bin =
+                toolchain::ensure(assets.as_deref(), toolchain::Needs::NODES, toolchain::Build::Debug, &progress)?;
             println!("{}", bin.display());
             Ok(ExitCode::SUCCESS)
         }

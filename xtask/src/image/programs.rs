@@ -70,8 +70,10 @@ impl<'a> Programs<'a> {
         for name in NAMES {
             let source = match self {
                 Self::Given(directory) => directory.join(name),
-                Self::Pinned(folder) if name.starts_with("kube") => toolchain::program(folder, name, progress)?,
-                Self::Pinned(_) => toolchain::program("containerd", name, progress)?,
+                Self::Pinned(folder) if name.starts_with("kube") => {
+                    toolchain::program(folder, name, toolchain::Build::Release, progress)?
+                }
+                Self::Pinned(_) => toolchain::program("containerd", name, toolchain::Build::Release, progress)?,
             };
             fs::copy(&source, bin.join(name)).with_context(|| format!("cannot copy {}", source.display()))?;
             // Downloaded programs are not executable.

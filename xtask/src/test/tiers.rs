@@ -26,7 +26,7 @@ use super::{
 use crate::{
     Guests,
     environment::{
-        self, Prepared,
+        self, Build, Prepared,
         TestTarget::{Integration, Library},
     },
     image, qemu,
@@ -70,7 +70,7 @@ fn simulation(options: &Options, progress: &Progress) -> Result<Tally> {
     let (build, folder, times): (&[&str], _, _) = if options.soak {
         (&["--package", "simulation", "--profile", "simulation"], "simulation", SOAK)
     } else {
-        (&["--workspace", "--examples", "--bin", "simulation"], "debug", 1)
+        (&["--workspace", "--example", "proto-check", "--bin", "simulation"], "debug", 1)
     };
     cargo(&[&["build", "--locked"], build].concat(), progress)?;
     let mut simulation = command::background(paths::target().join(folder).join("simulation"));
@@ -140,6 +140,7 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
             Need::Flux => _ = toolchain::flux(progress)?,
             Need::Backup => {
                 packages::ensure_for_test("age", progress)?;
+                environment::build_backup(Build::Debug, progress)?;
                 etcd::directory(etcd::PINNED, progress)?;
             }
             Need::LastRelease => released::build(progress)?,

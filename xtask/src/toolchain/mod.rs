@@ -8,7 +8,7 @@
 pub mod etcd;
 
 use std::{
-    env, fs,
+    env, fs, iter,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -17,6 +17,26 @@ use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 
 use crate::{command, paths, progress::Progress};
+
+/// What a build is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Build {
+    /// For tests and the demo: compiles faster.
+    Debug,
+    /// For images and benchmarks: fully optimised.
+    Release,
+}
+
+impl Build {
+    /// Returns the flags of Go's compiler, of which the last that matches a package applies. The linker would drop debug
+    /// information. Inlining takes a fifth of the time of a build, and gains little outside the libraries that encode and
+    /// send objects.
+    fn go_flags(self) -> Vec<String> {
+        let inlined = ["std", "k8s.io/apimachinery/...", "google.golang.org/...", "golang.org/x/..."];
+        let all = if self == Self::Debug { "-gcflags=all=-dwarf=false -l" } else { "-gcflags=all=-dwarf=false" };
+        iter::once(all.to_owned()).chain(inlined.map(|packages| format!("-gcflags={packages}=-dwarf=false"))).collect()
+    }
+}
 
 /// A Go module that is pinned in `e2e/toolchain/`, and the binaries built from it.
 pub struct Module {
@@ -170,9 +190,10 @@ impl Needs {
         )
     }
 
-    /// Returns the binaries that are not in the cache.
+    /// Returns the binaries whose debug build is not in the cache.
     pub fn missing(self) -> Vec<&'static str> {
-        let is_cached = |module: &Module, name: &str| module.cache_dir().is_ok_and(|dir| dir.join(name).is_file());
+        let is_cached =
+            |module: &Module, name: &str| module.cache_dir(Build::Debug).is_ok_and(|dir| dir.join(name).is_file());
         self.binaries().filter(|(module, name, _)| !is_cached(module, name)).map(|(_, name, _)| name).collect()
     }
 }
@@ -222,7 +243,7 @@ impl Module {
     }
 
     /// Returns the cache directory for binaries of exactly these sources and settings.
-    fn cache_dir(&self) -> Result<PathBuf> {
+    fn cache_dir(&self, build: Build) -> Result<PathBuf> {
         let mut digest = Sha256::new();
         for file in ["go.mod", "go.sum"] {
             digest.update(fs::read(self.source().join(file))?);
@@ -231,17 +252,20 @@ impl Module {
         digest.update(self.ldflags()?);
         digest.update(self.tags);
         digest.update(self.omits.concat());
+        if build == Build::Debug {
+            digest.update(build.go_flags().concat());
+        }
         let hex: String = digest.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         Ok(paths::cache().join("toolchain").join(format!("{}-{hex}", self.folder)))
     }
 
     /// Returns the path of a binary. Builds it if it is not in the cache.
-    fn cached(&self, binary: &str, package: &str, progress: &Progress) -> Result<PathBuf> {
-        let dir = self.cache_dir()?;
+    fn cached(&self, binary: &str, package: &str, build: Build, progress: &Progress) -> Result<PathBuf> {
+        let dir = self.cache_dir(build)?;
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let path = dir.join(binary);
         if !path.is_file() {
-            self.build(binary, package, &dir, None, progress)?;
+            self.build(binary, package, &dir, (build, None), progress)?;
         }
         Ok(path)
     }
@@ -251,21 +275,23 @@ impl Module {
         binary: &str,
         package: &str,
         into: &Path,
-        architecture: Option<&str>,
+        (profile, architecture): (Build, Option<&str>),
         progress: &Progress,
     ) -> Result<()> {
         let stage = progress.stage(format!("go build {binary}"));
         let part = into.join(format!(".{binary}.part"));
-        let mut build = Command::new("go");
+        // The base of the guest image waits for the build of Rust, which therefore has priority.
+        let mut build = command::background("go");
         build
             .current_dir(self.source())
             .env("CGO_ENABLED", "0")
             .envs(architecture.map(|name| ("GOARCH", name)))
             .env("GOTOOLCHAIN", "local")
             .env("GOFLAGS", "-buildvcs=false")
-            // Fewer garbage collections in the compiler, and no debug information that the linker would drop.
+            // Fewer garbage collections in the compiler.
             .env("GOGC", "400")
-            .args(["build", "-v", "-mod=readonly", "-trimpath", "-gcflags=all=-dwarf=false"])
+            .args(["build", "-v", "-mod=readonly", "-trimpath"])
+            .args(profile.go_flags())
             .args(["-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
             .arg(&part);
         build.arg(if self.omits.is_empty() { package.into() } else { self.write_main(into)? });
@@ -304,38 +330,38 @@ fn module(folder: &str) -> Result<&'static Module> {
 
 /// Returns the path of `ignition-validate`. Builds it if it is not in the cache.
 pub fn ignition_validate(progress: &Progress) -> Result<PathBuf> {
-    IGNITION.cached("ignition-validate", "github.com/coreos/ignition/v2/validate", progress)
+    IGNITION.cached("ignition-validate", "github.com/coreos/ignition/v2/validate", Build::Debug, progress)
 }
 
 /// Returns a directory with the previous minor version of Kubernetes. Builds the missing programs, which takes minutes.
 pub fn previous_kubernetes(progress: &Progress) -> Result<PathBuf> {
     for (binary, package) in PREVIOUS_KUBERNETES.binaries {
-        PREVIOUS_KUBERNETES.cached(binary, package, progress)?;
+        PREVIOUS_KUBERNETES.cached(binary, package, Build::Debug, progress)?;
     }
-    PREVIOUS_KUBERNETES.cache_dir()
+    PREVIOUS_KUBERNETES.cache_dir(Build::Debug)
 }
 
 /// Returns the path of Flux's `kustomize-controller`. Builds it if it is not in the cache.
 pub fn flux(progress: &Progress) -> Result<PathBuf> {
-    program(FLUX.folder, "kustomize-controller", progress)
+    program(FLUX.folder, "kustomize-controller", Build::Debug, progress)
 }
 
 /// Returns the path of `kubectl`. Builds it if it is not in the cache.
 pub fn kubectl(progress: &Progress) -> Result<PathBuf> {
-    program(KUBERNETES.folder, "kubectl", progress)
+    program(KUBERNETES.folder, "kubectl", Build::Debug, progress)
 }
 
 /// Returns the path of a program of the module pinned in `e2e/toolchain/<folder>`. Builds it if it is not in the cache.
-pub fn program(folder: &str, name: &str, progress: &Progress) -> Result<PathBuf> {
+pub fn program(folder: &str, name: &str, build: Build, progress: &Progress) -> Result<PathBuf> {
     let module = module(folder)?;
     let found = module.binaries.iter().find(|(binary, _)| *binary == name);
     let (binary, package) = found.with_context(|| format!("{name} is not pinned in e2e/toolchain/{folder}"))?;
-    module.cached(binary, package, progress)
+    module.cached(binary, package, build, progress)
 }
 
 /// Builds the missing binaries, and returns a directory with links to all of them. If `assets` or `KUBEBUILDER_ASSETS`
 /// is set, `etcd`, `kube-apiserver` and `kubectl` are taken from there.
-pub fn ensure(assets: Option<&Path>, needs: Needs, progress: &Progress) -> Result<PathBuf> {
+pub fn ensure(assets: Option<&Path>, needs: Needs, build: Build, progress: &Progress) -> Result<PathBuf> {
     let assets = assets.map(Path::to_path_buf).or_else(|| env::var_os(USER_ASSETS).map(PathBuf::from));
     if let Some(dir) = &assets
         && !dir.join("kube-apiserver").is_file()
@@ -345,7 +371,7 @@ pub fn ensure(assets: Option<&Path>, needs: Needs, progress: &Progress) -> Resul
     let mut chosen = Vec::new();
     for (module, binary, package) in needs.binaries() {
         let users = assets.as_ref().map(|dir| dir.join(binary)).filter(|path| path.is_file());
-        chosen.push((binary, users.map_or_else(|| module.cached(binary, package, progress), Ok)?));
+        chosen.push((binary, users.map_or_else(|| module.cached(binary, package, build, progress), Ok)?));
     }
     link(&chosen)
 }
