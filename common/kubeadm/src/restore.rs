@@ -50,10 +50,15 @@ pub fn with_receiver(spec: &KubeadmConfigSpec, protocol: &str) -> KubeadmConfigS
 
     let init = spec.init_configuration.get_or_insert_default();
     init.skip_phases.extend(SKIPPED_PHASES.map(str::to_owned));
+    let port = init.local_api_endpoint.as_ref().and_then(|endpoint| endpoint.bind_port).unwrap_or(6443);
     let ignored = &mut init.node_registration.get_or_insert_default().ignore_preflight_errors;
     // kubeadm refuses `all` together with other names.
     if !ignored.iter().any(|name| name.eq_ignore_ascii_case("all")) {
         ignored.push(format!("DirAvailable-{}", data.replace('/', "-")));
+        // After a reboot, kubeadm runs again and finds what it has started.
+        ignored.extend([port, 2379, 2380, 10250, 10257, 10259].map(|port| format!("Port-{port}")));
+        let pods = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+        ignored.extend(pods.map(|name| format!("FileAvailable--etc-kubernetes-manifests-{name}.yaml")));
     }
     let timeouts = init.timeouts.get_or_insert_default();
     for limit in [&mut timeouts.control_plane_component_health_check_seconds, &mut timeouts.kubernetes_api_call_seconds]
@@ -77,7 +82,7 @@ mod tests {
         let receive = r"bash /etc/kubeadm-receive-etcd.sh '/run/kubeadm/kubeadm.yaml' '/etc/kubernetes/pki' '/mnt/it'\''s' 'restore-1' 2379 || exit 1";
         assert_eq!(spec.pre_kubeadm_commands, ["mount -a", receive]);
         let node = spec.init_configuration.unwrap().node_registration.unwrap();
-        assert_eq!(node.ignore_preflight_errors, ["DirAvailable--mnt-it's"]);
+        assert_eq!(node.ignore_preflight_errors[..2], ["DirAvailable--mnt-it's", "Port-6443"]);
         assert!(!["{{", "{%", "{#"].iter().any(|jinja| RECEIVER.contains(jinja)));
     }
 }

@@ -51,6 +51,7 @@ pub fn router(engine: Arc<Engine>, load_balancers: Vec<(SocketAddr, Backends)>) 
         .route("/vms", read(|site| site.vms.values().map(|vm| vm_view(site, vm)).collect()))
         .route("/vms/{vm}", change(DELETE, delete_vm))
         .route("/vms/{vm}/power-off", change(POST, power_off))
+        .route("/vms/{vm}/reset", change(POST, reset))
         .route("/vms/{vm}/status", change(PUT, set_status))
         .route("/vms/{vm}/description", change(PUT, set_description))
         .merge(guests::routes())
@@ -407,6 +408,12 @@ fn delete_vm(site: &mut Site, vm: &str, _: IgnoredAny) -> Result<(), ControlErro
 fn power_off(site: &mut Site, vm: &str, _: IgnoredAny) -> Result<Value, ControlError> {
     let id = find_vm(site, vm)?;
     Ok(json!({"task": site.stop(site.now, "portal", id, false)?.task}))
+}
+
+/// Restarts a VM without asking its guest.
+fn reset(site: &mut Site, vm: &str, _: IgnoredAny) -> Result<Value, ControlError> {
+    let id = find_vm(site, vm)?;
+    Ok(json!({"task": site.reboot(site.now, "portal", id, false)?.task}))
 }
 
 #[derive(Deserialize)]
