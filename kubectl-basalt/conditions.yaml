@@ -656,6 +656,19 @@ KubeadmControlPlane:
     WaitingForMachineDeletion: {waits: others, cause: The control plane Machines are being deleted.}
   Reconciling:
     Progressing: {waits: others, cause: 'The control plane does not have its desired state yet, so Flux and other tools wait.'}
+  CertificatesExpiring:
+    Expiring: {waits: user, cause: 'A certificate expires soon, or cannot be read.', cure: Do what the message describes.}
+  Rotating: &rotating
+    InProgress: {waits: time, cause: Credentials are being rotated.}
+    Blocked: {waits: user, cause: A rotation of credentials cannot continue., cure: Do what the message describes.}
+    CredentialsWrong:
+      waits: user
+      cause: A new control plane machine would get wrong credentials, so none is created.
+      cure: Do what the message describes.
+    TargetReached:
+      waits: user
+      cause: A stage of a rotation is complete, and the old credentials are still valid.
+      cure: Do what the message describes, and continue with `kubectl basalt rotate`.
   Restoring:
     InProgress: {waits: time, minutes: 20, cause: An EtcdRestore runs.}
     Blocked: {waits: user, cause: An EtcdRestore cannot continue., cure: 'Do what the message describes, or delete it.'}
@@ -723,6 +736,12 @@ EtcdRestore:
       cause: The new Machine has not taken the data.
       cure: Read its console. If you delete the Machine, another one is created.
     InternalError: *log
+
+CredentialRotation:
+  Ready:
+    <<: *rotating
+    Completed: The old credentials are refused.
+    Aborted: The cluster has only its old credentials again.
 
 Machine:
   APIServerPodHealthy: &pod

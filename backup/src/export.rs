@@ -110,7 +110,10 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
             [store] => *store,
             [] => bail!("the store has no cluster {full}, but these:\n{}", listed(stores.iter()).await?),
             several => {
-                bail!("several clusters had the name {full}; choose one:\n{}", listed(several.iter().copied()).await?)
+                bail!(
+                    "{full} has had several CAs, because it was rotated or created again; choose one:\n{}",
+                    listed(several.iter().copied()).await?
+                )
             }
         };
         let contents = newest(store, options.at).await.with_context(|| full.clone())?;

@@ -19,6 +19,7 @@ pub fn roles() -> Vec<Value> {
         rule(&["authentication.k8s.io"], &["tokenreviews"], &["create"]),
         rule(&["authorization.k8s.io"], &["subjectaccessreviews"], &["create"]),
         rule(&crate::objects::GROUPS, &["*"], &["get", "list", "watch"]),
+        rule(&[GROUP], &["credentialrotations"], &["get"]),
         rule(&[GROUP], &["etcdbackups", "etcdrestores"], &["list", "patch", "watch"]),
         rule(&[GROUP], &["etcdbackups/status", "etcdrestores/status"], &["patch"]),
     ];

@@ -5,6 +5,7 @@
 pub mod api;
 pub mod controlplane;
 mod external_objects;
+pub mod rotation;
 mod webhooks;
 pub mod workload;
 
@@ -91,8 +92,9 @@ pub fn register(
     pods: Arc<dyn PodConnector>,
     machines: Arc<dyn MachineConnector>,
 ) {
-    let (control_planes, clusters) = controlplane::register(manager, settings, pods, machines);
-    let webhooks = webhooks::routes(manager, control_planes, clusters);
+    let caches = controlplane::register(manager, settings, pods, machines);
+    rotation::register(manager, &caches, settings.etcd);
+    let webhooks = webhooks::routes(manager, caches.control_planes, caches.clusters);
     manager.webhooks(webhooks);
 }
 

@@ -54,6 +54,19 @@ spec:
         description: >-
           Objects of the controller {{ $labels.controller }} in {{ $labels.namespace }} wait for a worker. Check whether
           the DCS site or the API server responds slowly. If not, raise the concurrency of the controller.
+    - alert: CertificateExpiring
+      expr: |-
+        certificate_expiry_timestamp_seconds{kind=~".*CA"} - time() < 365 * 86400
+        or certificate_expiry_timestamp_seconds{kind!="Webhook"} - time() < 60 * 86400
+        or certificate_expiry_timestamp_seconds - time() < 10 * 86400
+      for: 1h
+      labels:
+        severity: warning
+      annotations:
+        summary: A certificate expires soon, or cannot be read.
+        description: >-
+          Renew {{ $labels.kind }} of {{ $labels.namespace }}/{{ $labels.cluster }} as the page "Credentials" of the
+          manual describes.
     - alert: EtcdBackupOutdated
       expr: |-
         max by (namespace, name, cluster) (time() - etcdbackup_last_snapshot_timestamp_seconds - 2 * etcdbackup_interval_seconds) > 0

@@ -134,13 +134,15 @@ spec:
           pathType: File
           readOnly: true
         extraArgs:
+        - name: shutdown-delay-duration # The load balancer has this time to notice that a server is leaving.
+          value: 15s
         - name: encryption-provider-config
           value: /etc/kubernetes/encryption-provider.conf
         - name: kubelet-certificate-authority
           value: /etc/kubernetes/pki/ca.crt
   rollout:
     before:
-      certificatesExpiryDays: 30 # Machines are replaced before their certificates expire.
+      certificatesExpiryDays: 90 # Machines are replaced before their certificates expire.
     strategy:
       type: RollingUpdate
       rollingUpdate:

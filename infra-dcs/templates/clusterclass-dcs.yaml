@@ -296,7 +296,7 @@ spec:
     spec:
       rollout:
         before:
-          certificatesExpiryDays: 30 # Machines are replaced before their certificates expire.
+          certificatesExpiryDays: 90 # Machines are replaced before their certificates expire.
       kubeadmConfigSpec:
         format: ${DCS_BOOT_FORMAT:=ignition}
         users:
@@ -370,6 +370,8 @@ spec:
               pathType: File
               readOnly: true
             extraArgs:
+            - name: shutdown-delay-duration # The load balancer has this time to notice that a server is leaving.
+              value: 15s
             - name: encryption-provider-config
               value: /etc/kubernetes/encryption-provider.conf
 ---

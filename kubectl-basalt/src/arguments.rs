@@ -21,7 +21,7 @@ const KINDS: &[(&str, &[&str])] = &[
 /// Explain why a Cluster API cluster on DCS is not moving, and restore it.
 ///
 /// The tool reads the objects of the management cluster, finds the cause among many symptoms, and names who has to act.
-/// Only `backup` and `restore` change something. Only `orphans`, and `doctor` with `--sites` or `--network`, read Secrets.
+/// Only `backup`, `restore` and `rotate` change something. Only `orphans`, and `doctor` with `--sites` or `--network`, read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]
@@ -83,6 +83,39 @@ pub enum Command {
                             kubectl basalt restore prod-a --snapshot latest\n\n\
                             Exit codes: 0 if the cluster serves again, 1 if nothing was changed, 2 after other errors.")]
     Restore(Restore),
+    /// Replace the CAs and keys of a cluster while it serves
+    ///
+    /// A rotation has three stages. In Trust the new credentials are accepted, in Switch they are used, and in Drop the old
+    /// ones are refused. The command prints which machines are replaced and what you must do in between, asks, and shows
+    /// the progress. The rotation continues without the command; run it again to see it, or to begin the next stage.
+    #[command(after_help = "Examples:\n  kubectl basalt rotate prod-a --credentials EtcdCA,EncryptionKey\n  \
+                            kubectl basalt rotate prod-a --credentials all --until Drop\n  \
+                            kubectl basalt rotate prod-a --abort\n\n\
+                            Exit codes: 0 if the stage is complete, 1 if you must act or nothing was changed, 2 after \
+                            other errors.")]
+    Rotate(Rotate),
+}
+
+#[derive(Args)]
+pub struct Rotate {
+    /// Name of the Cluster
+    pub cluster: String,
+    /// Start a rotation of these credentials
+    #[arg(long, value_name = "NAME", value_delimiter = ',', ignore_case = true)]
+    #[arg(value_parser = ["all", "ClusterCA", "FrontProxyCA", "EtcdCA", "ServiceAccountKey", "EncryptionKey"])]
+    pub credentials: Vec<String>,
+    /// Stage after which the rotation waits [default: the first after which you must act]
+    #[arg(long, value_name = "STAGE", ignore_case = true, value_parser = ["Trust", "Switch", "Drop"])]
+    pub until: Option<String>,
+    /// Return to the old credentials
+    #[arg(long, conflicts_with = "credentials")]
+    pub abort: bool,
+    /// Print the plan, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Confirm the plan without asking
+    #[arg(long, conflicts_with = "dry_run")]
+    pub yes: bool,
 }
 
 #[derive(Args)]

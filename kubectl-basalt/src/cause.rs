@@ -253,6 +253,15 @@ impl Explainer<'_> {
             }
             found.extend(of_group);
         }
+        let control_plane = view.groups.iter().find(|group| group.is_control_plane).and_then(|group| group.owner);
+        let rotating = control_plane.and_then(|object| Some((object, condition(object, "Rotating")?)));
+        let changed = view
+            .groups
+            .iter()
+            .filter_map(Group::last_change)
+            .chain(rotating.as_ref().and_then(|(_, it)| it.since))
+            .max();
+        found.extend(rotating.map(|(object, rotating)| self.finding(object, &rotating, changed)));
         found.extend(self.check(view.object, last_change(view.object)).into_iter().filter(is_relevant));
         if !found.iter().any(|finding| finding.state == State::Blocked) {
             let probe = condition(view.object, "RemoteConnectionProbe").filter(|_| view.is_initialized());

@@ -1,5 +1,5 @@
 //! `kubectl basalt`: reads objects of a management cluster and prints why they are not moving. Only the commands for
-//! backups and restores write.
+//! backups, restores and rotations write.
 
 #![forbid(unsafe_code)]
 
@@ -9,7 +9,9 @@ mod backup;
 mod read;
 mod restore;
 mod rights;
+mod rotate;
 mod sites;
+mod terminal;
 mod workload;
 
 use std::{fmt, process::ExitCode};
@@ -59,6 +61,7 @@ async fn run(arguments: &Arguments) -> Result<u8> {
         Command::Orphans(scope) => list_orphans(&connection, scope).await,
         Command::Backup { cluster } => backup::request(&connection, cluster).await,
         Command::Backups { cluster, scope } => backup::list(&connection, cluster.as_deref(), scope).await,
+        Command::Rotate(options) => rotate::run(&connection, options).await,
         Command::Restore(options) => restore::run(&connection, options).await,
     }
 }

@@ -1,10 +1,5 @@
 //! The command `restore`: creates an `EtcdRestore`, asks for the confirmation of its plan, and shows its progress.
 
-use std::{
-    io::{self, Write},
-    time::Instant,
-};
-
 use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
 use kube::{
@@ -22,6 +17,7 @@ use crate::{
     arguments::Restore,
     backup::{self, POLL},
     read::Target,
+    terminal::{Lines, confirms},
 };
 
 pub async fn run(target: &Target, options: &Restore) -> Result<u8> {
@@ -37,7 +33,7 @@ pub async fn run(target: &Target, options: &Restore) -> Result<u8> {
         Some(running) => join(&api, &running, options).await?,
         None => create(&api, target, options).await?,
     };
-    let mut session = Session { api, name, options, started: Instant::now(), shown: String::new(), confirmed: None };
+    let mut session = Session { api, name, options, lines: Lines::new(), confirmed: None };
     let code = tokio::select! {
         code = session.follow() => code,
         _ = tokio::signal::ctrl_c() => Ok(2),
@@ -98,9 +94,7 @@ struct Session<'a> {
     api: Api<EtcdRestore>,
     name: String,
     options: &'a Restore,
-    started: Instant,
-    /// The last line of progress.
-    shown: String,
+    lines: Lines,
     /// ID of the last plan that was confirmed.
     confirmed: Option<String>,
 }
@@ -112,19 +106,19 @@ impl Session<'_> {
             let restore = match self.api.get_opt(&self.name).await {
                 Ok(restore) => restore.with_context(|| format!("EtcdRestore {} was deleted", self.name))?,
                 Err(error) => {
-                    self.show(format!("cannot read the EtcdRestore: {error}"));
+                    self.lines.show(format!("cannot read the EtcdRestore: {error}"));
                     continue;
                 }
             };
             let status = restore.status.clone().unwrap_or_default();
             let (Some(phase), Some(ready)) = (status.phase, status.conditions.iter().find(|it| it.type_ == "Ready"))
             else {
-                self.show("waiting for the control plane provider".to_owned());
+                self.lines.show("waiting for the control plane provider".to_owned());
                 continue;
             };
             match (phase, status.plan) {
                 (Phase::Completed, _) => {
-                    self.show("Completed  The cluster serves again, and its control plane scales up.".to_owned());
+                    self.lines.show("Completed  The cluster serves again, and its control plane scales up.".to_owned());
                     return Ok(0);
                 }
                 (Phase::Planning, Some(plan)) if self.confirmed.as_ref() != Some(&plan.id) => {
@@ -132,41 +126,20 @@ impl Session<'_> {
                     if let Some((_, advice)) = ready.message.split_once(". ") {
                         println!("{advice}.");
                     }
-                    if self.options.dry_run || !self.confirms().await? {
+                    if self.options.dry_run || !(self.options.yes || confirms(&self.options.cluster).await?) {
                         return Ok(u8::from(!self.options.dry_run));
                     }
                     let patch = Patch::Merge(json!({"spec": {"confirm": plan.id}}));
                     self.api.patch(&self.name, &PatchParams::default(), &patch).await?;
-                    (self.confirmed, self.started) = (Some(plan.id), Instant::now());
+                    (self.confirmed, self.lines) = (Some(plan.id), Lines::new());
                 }
                 (Phase::Planning, Some(_)) if ready.reason == reason::CONFIRMATION_REQUIRED => {}
                 (Phase::Planning | Phase::Aborted, _) if ready.reason != reason::IN_PROGRESS => {
                     println!("{}.", ready.message);
                     return Ok(1);
                 }
-                _ => self.show(format!("{:<10} {}", format!("{phase:?}"), ready.message)),
+                _ => self.lines.show(format!("{:<10} {}", format!("{phase:?}"), ready.message)),
             }
         }
-    }
-
-    fn show(&mut self, line: String) {
-        if line != self.shown {
-            println!("{:>5} s  {line}", self.started.elapsed().as_secs());
-            self.shown = line;
-        }
-    }
-
-    async fn confirms(&self) -> Result<bool> {
-        if self.options.yes {
-            return Ok(true);
-        }
-        print!("\nType the name of the cluster to continue: ");
-        io::stdout().flush()?;
-        // A blocking task of the runtime would keep the process alive after Ctrl-C.
-        let (sender, answer) = tokio::sync::oneshot::channel();
-        std::thread::spawn(|| sender.send(io::stdin().lines().next()));
-        let answer = answer.await?.transpose()?;
-        println!();
-        Ok(answer.is_some_and(|line| line.trim() == self.options.cluster))
     }
 }

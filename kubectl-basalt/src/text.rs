@@ -35,7 +35,11 @@ pub fn describe(report: &Report, now: Timestamp) -> Result<String, fmt::Error> {
     let mut text = String::new();
     for cluster in &report.clusters {
         write_tree(&mut text, cluster)?;
-        for blocker in &cluster.explanation.blockers {
+        let explanation = &cluster.explanation;
+        for rotating in explanation.steps.iter().chain(&explanation.blockers).filter(|it| it.condition == "Rotating") {
+            writeln!(text, "Rotation of credentials, {}", rotating.message)?;
+        }
+        for blocker in &explanation.blockers {
             let since = for_time(blocker.since, now);
             writeln!(text, "Blocked{since} by {}: {}", blocker.object, blocker.cause)?;
         }
@@ -63,6 +67,9 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
     for step in &explanation.steps {
         let others = and_others(step);
         writeln!(text, "  In progress  {}{others}: {}{}", step.object, step.cause, for_time(step.since, now))?;
+        if step.condition == "Rotating" {
+            writeln!(text, "               {}", step.message)?;
+        }
     }
     Ok(())
 }

@@ -45,6 +45,12 @@ rules:
 - apiGroups:
   - operations.cluster.x-k8s.io
   resources:
+  - credentialrotations
+  verbs:
+  - get
+- apiGroups:
+  - operations.cluster.x-k8s.io
+  resources:
   - etcdbackups
   - etcdrestores
   verbs:

@@ -39,11 +39,13 @@ pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>>
         pending.extend(listed.into_iter().map(|object| with_type(object, &resource)));
     }
     let suffixes = Purpose::for_control_plane(true).into_iter().map(Purpose::suffix);
-    let secrets = suffixes.chain(["kubeconfig", kubeadm::encryption::SUFFIX]);
+    let secrets = suffixes.chain(["kubeconfig", kubeadm::encryption::SUFFIX, operations::rotation::SECRET_SUFFIX]);
     let secrets = secrets.map(|suffix| Reference::new("", "Secret", &namespace, &format!("{name}-{suffix}")));
     let cluster = Reference::new(CORE, "Cluster", &namespace, &name);
     let binding = Reference::new(ADDONS, "ClusterResourceSetBinding", &namespace, &name);
-    let mut wanted: Vec<_> = secrets.chain([binding, cluster.clone()]).collect();
+    let mut wanted: Vec<_> = secrets
+        .chain([binding, Reference::new(operations::GROUP, "CredentialRotation", &namespace, &name), cluster.clone()])
+        .collect();
     let key = Reference::new("", "Secret", &namespace, &backup.spec.key_secret_name);
     let mut seen: BTreeSet<_> = pending.iter().map(Reference::to).chain([key]).collect();
     let mut found = BTreeMap::new();

@@ -14,6 +14,7 @@ use kubeadm::{
         spec::{Discovery, JoinConfiguration, KubeadmConfigSpec},
     },
     config::{self, ClusterFacts, KubeadmApiVersion},
+    leaving,
     pki::Purpose,
     restore,
     template::{self, MissingKey},
@@ -46,31 +47,35 @@ pub enum Error {
     Pki(#[from] pki::Error),
 }
 
-/// Generates bootstrap data for the machine that initializes the cluster, or restores it.
+/// Generates bootstrap data for the machine that initializes the cluster, or restores it. `given` is the spec of its
+/// `KubeadmConfig`, or that with more files.
 pub fn init(
     facts: &Facts,
+    given: &KubeadmConfigSpec,
     certificates: &[(Purpose, KeyPair)],
     resolved: &ResolvedReferences,
 ) -> Result<Vec<u8>, Error> {
-    let restoring = facts.restore().map(|protocol| restore::with_receiver(&facts.config.spec.0, protocol));
-    let spec = restoring.as_ref().unwrap_or(&facts.config.spec.0);
+    let mut spec = facts.restore().map_or_else(|| given.clone(), |protocol| restore::with_receiver(given, protocol));
+    leaving::add_unit(&mut spec);
     let api = KubeadmApiVersion::for_version(&version(facts)?)?;
     let cluster = facts.cluster_configuration();
     let settings = spec.init_configuration.clone().unwrap_or_default();
     let (documents, init) = config::init(api, &cluster, &settings, &cluster_facts(facts))?;
-    render(facts, spec, certificates, resolved, KubeadmCommand::Init { cluster: documents, init })
+    render(facts, &spec, certificates, resolved, KubeadmCommand::Init { cluster: documents, init })
 }
 
 /// Generates bootstrap data for a machine that joins the cluster.
 pub fn join(
     facts: &Facts,
+    given: &KubeadmConfigSpec,
     certificates: &[(Purpose, KeyPair)],
     resolved: &ResolvedReferences,
     control_plane: bool,
 ) -> Result<Vec<u8>, Error> {
     let api = KubeadmApiVersion::for_version(&version(facts)?)?;
-    let mut settings = facts.join_configuration();
+    let (mut spec, mut settings) = (given.clone(), given.join_configuration.clone().unwrap_or_default());
     if control_plane {
+        leaving::add_unit(&mut spec);
         settings.control_plane.get_or_insert_default();
     } else {
         if settings.control_plane.is_some() {
@@ -81,7 +86,7 @@ pub fn join(
     let join = config::join(api, &settings)?;
     // Only control plane machines get private keys. Workers only need the CA hash in their discovery settings.
     let written = if control_plane { certificates } else { &[] };
-    render(facts, &facts.config.spec.0, written, resolved, KubeadmCommand::Join { join, control_plane })
+    render(facts, &spec, written, resolved, KubeadmCommand::Join { join, control_plane })
 }
 
 fn taint(settings: &mut JoinConfiguration) {
@@ -104,13 +109,7 @@ fn render(
         certificates.iter().flat_map(|(purpose, pair)| userdata::certificate_files(*purpose, pair, &cluster));
     let mut files = files(spec, resolved)?;
     if let (KubeadmCommand::Join { .. }, Some((path, content))) = (&run, discovery::kubeconfig(discovery_of(facts))?) {
-        files.push(File {
-            path,
-            owner: "root:root".to_owned(),
-            permissions: "0640".to_owned(),
-            content,
-            ..File::default()
-        });
+        files.push(File::of_root(path, "0640", content));
     }
     let input = UserDataInput { spec, certificates: certificates.collect(), files, users: users(spec, resolved)?, run };
     Ok(userdata::render(&input)?)

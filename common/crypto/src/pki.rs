@@ -112,8 +112,19 @@ pub struct CertificateConfig<'a> {
     pub client: bool,
 }
 
-/// Issues a certificate with a new key.
+/// Issues a certificate with a new key. Of a bundle, the first CA signs.
 pub fn issue(
+    ca: &KeyPair,
+    config: &CertificateConfig<'_>,
+    algorithm: EncryptionAlgorithm,
+    now: Timestamp,
+) -> Result<KeyPair, Error> {
+    issue_for(CERTIFICATE_DAYS, ca, config, algorithm, now)
+}
+
+/// Like [`issue`], with a validity in days.
+pub fn issue_for(
+    days: i32,
     ca: &KeyPair,
     config: &CertificateConfig<'_>,
     algorithm: EncryptionAlgorithm,
@@ -136,7 +147,7 @@ pub fn issue(
         params.subject_alt_names.push(SanType::DnsName((*name).try_into()?));
     }
     params.subject_alt_names.extend(config.addresses.iter().copied().map(SanType::IpAddress));
-    set_validity(&mut params, CERTIFICATE_DAYS, now);
+    set_validity(&mut params, days, now);
     let certificate = params.signed_by(&key, &issuer)?.pem();
     Ok(KeyPair { certificate, key: private_pem(&key)? })
 }
@@ -261,6 +272,49 @@ pub fn expiry(certificate: &str) -> Result<Timestamp, Error> {
     let (_, parsed) = parse_x509_certificate(&block.contents).map_err(|error| unreadable("the certificate", error))?;
     Timestamp::from_second(parsed.validity().not_after.timestamp())
         .map_err(|error| unreadable("the certificate", error))
+}
+
+/// Returns each block of a PEM text by itself; none if the text is invalid.
+pub fn split(bundle: &str) -> Vec<String> {
+    let blocks = pem::parse_many(bundle).unwrap_or_default();
+    blocks.iter().map(|block| encode_pem(block.tag(), block.contents())).collect()
+}
+
+/// Returns the beginning and the end of the validity of each certificate in a PEM text; none if one is invalid.
+pub fn validities(bundle: &str) -> Vec<(Timestamp, Timestamp)> {
+    let read = |block: &pem::Pem| {
+        let (_, parsed) = parse_x509_certificate(block.contents()).ok()?;
+        let [from, to] = [parsed.validity().not_before, parsed.validity().not_after];
+        Timestamp::from_second(from.timestamp()).ok().zip(Timestamp::from_second(to.timestamp()).ok())
+    };
+    pem::parse_many(bundle).unwrap_or_default().iter().map(read).collect::<Option<_>>().unwrap_or_default()
+}
+
+/// Returns whether a CA of a bundle has signed the first certificate of a PEM text.
+pub fn is_issued_by(certificate: &str, bundle: &str) -> bool {
+    let [certificates, authorities] = [certificate, bundle].map(|text| pem::parse_many(text).unwrap_or_default());
+    let Some(Ok((_, leaf))) = certificates.first().map(|block| parse_x509_certificate(block.contents())) else {
+        return false;
+    };
+    let mut authorities = authorities.iter().filter_map(|block| parse_x509_certificate(block.contents()).ok());
+    authorities.any(|(_, authority)| leaf.verify_signature(Some(authority.public_key())).is_ok())
+}
+
+/// Returns the SHA-256 of the first block of a PEM text. For a public key, Kubernetes uses it as the ID in tokens.
+pub fn fingerprint(text: &str) -> Option<Vec<u8>> {
+    Some(digest::digest(&digest::SHA256, pem::parse(text).ok()?.contents()).as_ref().to_vec())
+}
+
+/// Returns the algorithm of a private key. The size of an RSA key is rounded up.
+pub fn algorithm_of(key: &str) -> Result<EncryptionAlgorithm, Error> {
+    let key = read_key(key)?;
+    Ok(match key.public_key_raw().len() {
+        _ if key.algorithm() == &PKCS_ECDSA_P256_SHA256 => EncryptionAlgorithm::EcdsaP256,
+        _ if key.algorithm() == &PKCS_ECDSA_P384_SHA384 => EncryptionAlgorithm::EcdsaP384,
+        ..300 => EncryptionAlgorithm::Rsa2048,
+        300..430 => EncryptionAlgorithm::Rsa3072,
+        _ => EncryptionAlgorithm::Rsa4096,
+    })
 }
 
 #[cfg(test)]

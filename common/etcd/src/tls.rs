@@ -88,18 +88,38 @@ pub async fn peer_certificate<S>(stream: S, name: &str) -> Result<String, TlsErr
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
+    Ok(connect_unverified(stream, name, None, &[]).await?.0)
+}
+
+/// Performs a handshake with any server, for a probe that sends no secret. Returns its certificate as PEM.
+pub async fn connect_unverified<S>(
+    stream: S,
+    name: &str,
+    client: Option<&KeyPair>,
+    protocols: &[&str],
+) -> Result<(String, TlsStream<S>), TlsError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
     let provider = provider();
-    let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(WithoutName { roots: None, provider }))
-        .with_no_client_auth();
+        .with_custom_certificate_verifier(Arc::new(WithoutName { roots: None, provider }));
+    let mut config = match client {
+        Some(KeyPair { certificate, key }) => {
+            let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| TlsError::Pem("client key"))?;
+            builder.with_client_auth_cert(certificates(certificate.as_bytes(), "client certificate")?, key)?
+        }
+        None => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
     let name = ServerName::try_from(name.to_owned()).map_err(|_| TlsError::Pem("server name"))?;
     let connected = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     let connected = connected.map_err(|error| TlsError::Handshake(error.to_string()))?;
     let shown = connected.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let shown = shown.ok_or_else(|| TlsError::Handshake("the server presented no certificate".to_owned()))?;
-    Ok(to_pem(shown))
+    Ok((to_pem(shown), connected))
 }
 
 fn to_pem(certificate: &CertificateDer<'_>) -> String {

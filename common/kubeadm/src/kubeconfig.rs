@@ -1,7 +1,7 @@
 //! The admin kubeconfig of a cluster, in the Secret `<cluster>-kubeconfig`, and kubeconfigs for discovery.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair};
+use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair, is_issued_by};
 use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -11,6 +11,8 @@ use x509_parser::{certificate::X509Certificate, parse_x509_certificate, pem::Pem
 const RENEW_BEFORE: SignedDuration = SignedDuration::from_hours(365 * 24 / 2);
 /// Common name of the client certificates that are issued here. Those of other users in a kubeconfig have other names.
 const ADMINISTRATOR: &str = "kubernetes-admin";
+/// The group that has all rights.
+pub const MASTERS: &str = "system:masters";
 
 /// Returns the name of the Secret with the admin kubeconfig.
 pub fn secret_name(cluster: &str) -> String {
@@ -25,7 +27,19 @@ pub fn generate(
     algorithm: EncryptionAlgorithm,
     now: Timestamp,
 ) -> Result<String, pki::Error> {
-    let client = client_certificate(ca, algorithm, now)?;
+    generate_in(MASTERS, cluster, server, ca, algorithm, now)
+}
+
+/// Like [`generate`], for a member of another group.
+pub fn generate_in(
+    group: &str,
+    cluster: &str,
+    server: &str,
+    ca: &KeyPair,
+    algorithm: EncryptionAlgorithm,
+    now: Timestamp,
+) -> Result<String, pki::Error> {
+    let client = client_certificate(group, ca, algorithm, now)?;
     let user = format!("{cluster}-admin");
     let context = format!("{user}@{cluster}");
     let config = json!({
@@ -46,10 +60,15 @@ pub fn generate(
     Ok(config.to_string())
 }
 
-fn client_certificate(ca: &KeyPair, algorithm: EncryptionAlgorithm, now: Timestamp) -> Result<KeyPair, pki::Error> {
+fn client_certificate(
+    group: &str,
+    ca: &KeyPair,
+    algorithm: EncryptionAlgorithm,
+    now: Timestamp,
+) -> Result<KeyPair, pki::Error> {
     let config = CertificateConfig {
         name: ADMINISTRATOR,
-        organisations: &["system:masters"],
+        organisations: &[group],
         dns: &[],
         addresses: &[],
         server: false,
@@ -171,7 +190,7 @@ pub fn renew(
 ) -> Result<String, pki::Error> {
     let unreadable = || pki::Error::Read { what: "the kubeconfig", reason: "it is not YAML".to_owned() };
     let mut config: Value = parsed(kubeconfig).ok_or_else(unreadable)?;
-    let client = client_certificate(ca, algorithm, now)?;
+    let client = client_certificate(MASTERS, ca, algorithm, now)?;
     let mut replaced = Vec::new();
     for user in entries(&mut config, "users", "user") {
         let certificate = decoded(user["client-certificate-data"].as_str().unwrap_or_default());
@@ -188,6 +207,27 @@ pub fn renew(
         }
     }
     Ok(config.to_string())
+}
+
+/// Returns the embedded client certificates in PEM.
+pub fn client_certificates(kubeconfig: &str) -> Vec<String> {
+    let users = parsed::<Config>(kubeconfig).unwrap_or_default().users;
+    users.iter().map(|named| decoded(&named.user.client_certificate_data)).filter(|text| !text.is_empty()).collect()
+}
+
+/// Returns the embedded CAs of the first cluster in PEM.
+pub fn authorities(kubeconfig: &str) -> String {
+    let clusters = parsed::<Config>(kubeconfig).unwrap_or_default().clusters;
+    clusters.first().map(|named| decoded(&named.cluster.certificate_authority_data)).unwrap_or_default()
+}
+
+/// Replaces the CAs of all clusters, and keeps the rest. Returns YAML, or `None` if the text is not a kubeconfig.
+pub fn with_authorities(kubeconfig: &str, bundle: &str) -> Option<String> {
+    let mut config: Value = parsed(kubeconfig).filter(Value::is_object)?;
+    for cluster in entries(&mut config, "clusters", "cluster") {
+        cluster["certificate-authority-data"] = json!(STANDARD.encode(bundle));
+    }
+    Some(ignition::yaml::document(&config))
 }
 
 /// Returns the contents of the named entries in a list of a kubeconfig.
@@ -211,14 +251,6 @@ fn is_administrator(certificate: &str) -> bool {
         certificate.subject().iter_common_name().any(|name| name.as_str() == Ok(ADMINISTRATOR))
     };
     with_certificate(certificate, name).unwrap_or(false)
-}
-
-fn is_issued_by(certificate: &str, authority: &str) -> bool {
-    let verify = |certificate: &X509Certificate<'_>| {
-        let verify = |issuer: &X509Certificate<'_>| certificate.verify_signature(Some(issuer.public_key())).is_ok();
-        with_certificate(authority, verify)
-    };
-    with_certificate(certificate, verify).flatten().unwrap_or(false)
 }
 
 /// Parses the first certificate of a PEM text.

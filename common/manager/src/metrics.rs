@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
@@ -19,7 +20,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{ErrorCategory, Outcome, ReconcileError};
+use crate::{ErrorCategory, ObjectKey, Outcome, ReconcileError};
 
 /// Label of metrics per controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -89,6 +90,15 @@ pub struct LeaseLabel {
     pub name: &'static str,
 }
 
+/// Labels of the expiry of certificates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ExpiryLabels {
+    namespace: String,
+    /// Empty for certificates of the provider.
+    cluster: String,
+    kind: &'static str,
+}
+
 /// Last line of the `OpenMetrics` text format.
 const END: &str = "# EOF\n";
 
@@ -143,6 +153,7 @@ pub struct Metrics {
     pub webhooks: Family<WebhookLabels, Counter>,
     /// 1 while this process holds the lease, otherwise 0.
     pub leading: Family<LeaseLabel, Gauge>,
+    expiries: Family<ExpiryLabels, Gauge>,
 }
 
 fn seconds() -> Histogram {
@@ -169,6 +180,7 @@ impl Default for Metrics {
             requests: Family::default(),
             webhooks: Family::default(),
             leading: Family::default(),
+            expiries: Family::default(),
         };
         metrics.register(&mut metrics.registry.lock());
         metrics
@@ -222,6 +234,20 @@ impl Metrics {
             "Whether this process is the leader: 1 for the leader, 0 for others",
             self.leading.clone(),
         );
+        registry.register(
+            "certificate_expiry_timestamp_seconds",
+            "Unix time at which the first certificate of a kind expires, or 0 if it cannot be read",
+            self.expiries.clone(),
+        );
+    }
+
+    /// Sets the time at which the certificates of a kind expire. `None` removes it.
+    pub fn set_expiry(&self, cluster: &ObjectKey, kind: &'static str, time: Option<Timestamp>) {
+        let labels = ExpiryLabels { namespace: cluster.namespace.clone(), cluster: cluster.name.clone(), kind };
+        match time {
+            Some(time) => _ = self.expiries.get_or_create(&labels).set(time.as_second()),
+            None => _ = self.expiries.remove(&labels),
+        }
     }
 
     /// Returns a sample of each metric, from which the reference in the manual is generated.
@@ -245,10 +271,12 @@ impl Metrics {
             requests,
             webhooks,
             leading,
+            expiries,
         } = &metrics;
         let of_controllers: [&dyn Sampled; 8] =
             [reconciles, errors, terminal_errors, failures, reconcile_seconds, active_workers, max_workers, panics];
-        let others: [&dyn Sampled; 7] = [queue_depth, queue_adds, retries, work_seconds, requests, webhooks, leading];
+        let others: [&dyn Sampled; 8] =
+            [queue_depth, queue_adds, retries, work_seconds, requests, webhooks, leading, expiries];
         of_controllers.iter().chain(&others).for_each(|family| family.add_sample());
         metrics.render()
     }

@@ -177,7 +177,8 @@ impl Manager {
         if args.webhook_port == 0 || self.webhooks.is_empty() {
             return Ok((None, None));
         }
-        let certificate = Arc::new(Certificate::default());
+        let certificate =
+            Arc::new(Certificate::of_webhooks(&self.dependencies.metrics, &self.dependencies.pod.namespace));
         if let (Some(secret), Some(service)) = (&args.webhook_cert_secret, &args.webhook_service_name) {
             let (secret, service) = (secret.clone(), service.clone());
             let installation = WebhookInstallation {

@@ -1,16 +1,18 @@
 //! The kinds of `operations.cluster.x-k8s.io`. The add-on `backup` reconciles an [`EtcdBackup`]. The control plane
-//! provider leads an [`EtcdRestore`], and the add-on provides its data. No I/O.
+//! provider leads an [`EtcdRestore`], and the add-on provides its data. The provider also runs a
+//! [`CredentialRotation`]. No I/O.
 
 pub mod backup;
 pub mod record;
 pub mod restore;
+pub mod rotation;
 
 use cluster_api::{labels::CLUSTER_NAME, owner, v1beta2::Cluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-pub use self::{backup::EtcdBackup, restore::EtcdRestore};
+pub use self::{backup::EtcdBackup, restore::EtcdRestore, rotation::CredentialRotation};
 
 /// API group of the kinds.
 pub const GROUP: &str = "operations.cluster.x-k8s.io";

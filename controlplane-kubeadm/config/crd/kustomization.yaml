@@ -1,6 +1,7 @@
 resources:
 - bases/controlplane.cluster.x-k8s.io_kubeadmcontrolplanes.yaml
 - bases/controlplane.cluster.x-k8s.io_kubeadmcontrolplanetemplates.yaml
+- bases/operations.cluster.x-k8s.io_credentialrotations.yaml
 - bases/operations.cluster.x-k8s.io_etcdrestores.yaml
 patches:
 - target:

@@ -120,6 +120,7 @@ rules:
 - apiGroups:
   - operations.cluster.x-k8s.io
   resources:
+  - credentialrotations
   - etcdrestores
   verbs:
   - list
@@ -128,8 +129,23 @@ rules:
 - apiGroups:
   - operations.cluster.x-k8s.io
   resources:
+  - credentialrotations/status
   - etcdrestores/status
   verbs:
+  - patch
+- apiGroups:
+  - operations.cluster.x-k8s.io
+  resources:
+  - etcdbackups
+  verbs:
+  - list
+  - patch
+- apiGroups:
+  - cluster.x-k8s.io
+  resources:
+  - machinedeployments
+  verbs:
+  - get
   - patch
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -42,7 +42,12 @@ pub fn definitions() -> Vec<Value> {
             v1beta1::relax(&mut template["properties"]["metadata"]);
             remove(template, "minProperties");
         });
-    vec![control_plane.into_value(), template.into_value(), operations::EtcdRestore::definition()]
+    vec![
+        control_plane.into_value(),
+        template.into_value(),
+        operations::EtcdRestore::definition(),
+        operations::CredentialRotation::definition(),
+    ]
 }
 
 const TEMPLATE_SPEC: &[&str] = &["properties", "spec", "properties", "template", "properties", "spec", "properties"];
@@ -274,8 +279,11 @@ pub fn roles() -> Vec<Value> {
         rule(&["cluster.x-k8s.io"], &["machinepools"], &["list"]),
         rule(&["cluster.x-k8s.io"], &["machines"], &["create", "delete", "get", "list", "patch", "watch"]),
         rule(&["cluster.x-k8s.io"], &["machines/status"], &["patch"]),
-        rule(&[operations::GROUP], &["etcdrestores"], &["list", "patch", "watch"]),
-        rule(&[operations::GROUP], &["etcdrestores/status"], &["patch"]),
+        rule(&[operations::GROUP], &["credentialrotations", "etcdrestores"], &["list", "patch", "watch"]),
+        rule(&[operations::GROUP], &["credentialrotations/status", "etcdrestores/status"], &["patch"]),
+        // A rotation requests snapshots and rollouts of workers.
+        rule(&[operations::GROUP], &["etcdbackups"], &["list", "patch"]),
+        rule(&["cluster.x-k8s.io"], &["machinedeployments"], &["get", "patch"]),
     ];
     let label = BTreeMap::from([("kubeadm.controlplane.cluster.x-k8s.io/aggregate-to-manager", "true")]);
     let infrastructure =

@@ -57,6 +57,10 @@ pub mod condition {
     pub const RECONCILING: &str = "Reconciling";
     /// Only present while an `EtcdRestore` runs. Machines are neither rolled out, scaled nor remediated.
     pub const RESTORING: &str = "Restoring";
+    /// Only present while a `CredentialRotation` has not ended.
+    pub const ROTATING: &str = "Rotating";
+    /// Only present while a certificate of the cluster expires soon, or cannot be read.
+    pub const EXPIRING: &str = "CertificatesExpiring";
     /// Unhealthy Machines are being replaced.
     pub const REMEDIATING: &str = "Remediating";
 }

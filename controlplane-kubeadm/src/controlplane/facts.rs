@@ -99,8 +99,21 @@ pub struct MachineFact {
     /// Whether the API server's certificate was read at least once. The KubeadmConfig records that in an annotation,
     /// which survives a move to another management cluster.
     pub has_served: bool,
+    /// How its API server ends.
+    pub shutdown: Shutdown,
     /// Differences from the spec that require a rollout; empty if the Machine is up to date.
     pub rollout_reasons: Vec<String>,
+}
+
+/// How the API server of a Machine ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shutdown {
+    /// With its Machine, because it has no delay or its Node is not ready.
+    Abrupt,
+    /// It can be asked to leave the load balancer.
+    Possible,
+    /// It was asked, and has finished its requests by this time.
+    EndsAt(Timestamp),
 }
 
 impl MachineFact {

@@ -4,6 +4,7 @@
 mod act;
 mod decide;
 mod desired_state;
+mod expiry;
 mod facts;
 mod health;
 mod objects;
@@ -31,7 +32,13 @@ use manager::{
 };
 use parking_lot::Mutex;
 
-pub use self::{act::EFFECTS, status::events::EVENTS, watches::register};
+pub use self::{act::EFFECTS, status::events::EVENTS};
+pub(crate) use self::{
+    act::bind_port,
+    desired_state::DesiredState,
+    observe::{BY_CLUSTER, Caches, boot_revision, control_plane_of_cluster},
+    watches::register,
+};
 use self::{
     act::{
         Actor,
@@ -39,12 +46,15 @@ use self::{
     },
     decide::{Step, delete::DeletionStep},
     facts::MachineFact,
-    observe::{Caches, ClusterReadiness, ManagementState},
+    observe::{ClusterReadiness, ManagementState},
     requeue::{DELETION_POLL, REQUEUE_AFTER_STEP},
     status::{events, report::ReconcileReport},
 };
 use crate::{
-    api::{names::FINALIZER, v1beta2::KubeadmControlPlane},
+    api::{
+        names::{FINALIZER, condition::CERTIFICATES},
+        v1beta2::KubeadmControlPlane,
+    },
     external_objects::ExternalObjects,
     workload::{MachineConnector, WorkloadWatcher},
 };
@@ -73,6 +83,7 @@ struct ControlPlaneReconciler {
     clock: Arc<dyn Clock>,
     random: Arc<dyn Random>,
     events: EventRecorder,
+    metrics: Arc<manager::metrics::Metrics>,
     grace_period: Duration,
     /// State kept between reconciles, by control plane. All of it can be lost: a restart begins without it.
     retained: Mutex<HashMap<ObjectKey, RetainedState>>,
@@ -91,9 +102,21 @@ struct RetainedState {
     delayed_since: Option<Duration>,
     /// Since when only the kubelet of a Machine has answered the probes of a restore, by name.
     without_etcd: HashMap<String, Timestamp>,
+    /// The last reading of the certificates of kubelets.
+    kubelets: Option<expiry::Kubelets>,
+    /// The Cluster for which metrics are exported.
+    cluster: Option<ObjectKey>,
 }
 
 impl ControlPlaneReconciler {
+    /// Drops the state and the metrics of a deleted control plane.
+    fn forget(&self, key: &ObjectKey) {
+        if let Some(cluster) = self.retained.lock().remove(key).and_then(|retained| retained.cluster) {
+            expiry::export(&self.metrics, &cluster, &[]);
+        }
+        self.watcher.stop(key);
+    }
+
     /// Reconciles a control plane that is not paused.
     async fn reconcile_control_plane(
         &self,
@@ -130,8 +153,7 @@ impl ControlPlaneReconciler {
         let status_delay = written?;
         if completed {
             self.actor.remove_finalizer(&observed.control_plane).await?;
-            self.retained.lock().remove(key);
-            self.watcher.stop(key);
+            self.forget(key);
             self.secrets.forget(&ObjectKey::of(&*observed.cluster));
             self.workload.forget(&ObjectKey::of(&*observed.cluster));
             return Ok(Outcome::AwaitChange);
@@ -161,6 +183,10 @@ impl ControlPlaneReconciler {
                 return Err(error);
             }
         };
+        let wrong = observed.rotation.as_deref().and_then(operations::CredentialRotation::ready);
+        if let Some(wrong) = wrong.filter(|ready| ready.reason == operations::rotation::reason::CREDENTIALS_WRONG) {
+            report.certificates = ConditionUpdate::new(CERTIFICATES, false, "NotAvailable", &wrong.message);
+        }
         if server.is_none() {
             report.set_health_unknown(observed, "Waiting for Cluster spec.controlPlaneEndpoint to be set");
             return Ok(Outcome::AwaitChange);
@@ -176,6 +202,7 @@ impl ControlPlaneReconciler {
             certificates_available: report.certificates.status == Status::True,
         };
         report.add_inspection(observed, &inspection, readiness, self.random.below(u64::MAX));
+        report.expiring = self.check_expiry(key, observed, &inspection).await?;
         let restores = self.reconcile_restores(key, observed, &inspection, report).await?;
         if report.restoring.is_some() {
             return Ok(Outcome::AwaitChange.requeue_within(restores));
@@ -240,8 +267,7 @@ impl ControlPlaneReconciler {
 impl Reconciler for ControlPlaneReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
         let Some(control_plane) = self.caches.control_planes.get(key) else {
-            self.retained.lock().remove(key);
-            self.watcher.stop(key);
+            self.forget(key);
             return Ok(Outcome::AwaitChange);
         };
         let deleting = control_plane.metadata.deletion_timestamp.is_some();

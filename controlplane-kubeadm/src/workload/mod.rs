@@ -6,6 +6,7 @@ mod kubeadm_config;
 mod machines;
 mod nodes;
 mod pods;
+pub mod probe;
 mod read;
 mod watcher;
 
@@ -17,8 +18,8 @@ use manager::{ErrorCategory, ReconcileError};
 pub use add_ons::{AddOns, upgrade_add_ons};
 pub use kubeadm_config::{DesiredKubeadmConfig, ensure_rbac, write_kubeadm_config};
 pub use machines::{Answer, DirectConnector, MachineConnector};
-pub use nodes::delete_nodes_without_machine;
-pub use pods::{EtcdConnection, PodConnector, PortForwardConnector};
+pub use nodes::{delete_nodes_without_machine, mark_leaving};
+pub use pods::{EtcdConnection, PodConnector, PortForwardConnector, forward_etcd};
 pub use read::{EtcdAccess, is_initialized, read};
 pub use watcher::WorkloadWatcher;
 

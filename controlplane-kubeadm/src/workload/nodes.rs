@@ -1,11 +1,14 @@
-//! Deletes the Nodes that core Cluster API could not delete with their Machines, or that a restore has brought back.
+//! Changes the Nodes of a workload cluster.
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use kube::{
     Api, ResourceExt,
-    api::{DeleteParams, ListParams, Preconditions},
+    api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions},
 };
+use kubeadm::leaving;
 use manager::workload::WorkloadClient;
+use serde_json::json;
 
 use super::{Error, read::with_timeout};
 
@@ -25,4 +28,11 @@ pub async fn delete_nodes_without_machine(client: &WorkloadClient, machines: &[S
         }
     }
     Ok(())
+}
+
+/// Asks the API server on a Node to stop.
+pub async fn mark_leaving(client: &WorkloadClient, node: &str, now: Timestamp) -> Result<(), Error> {
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {leaving::ANNOTATION: now}}}));
+    let api: Api<Node> = Api::all(client.client().clone());
+    with_timeout(async { Ok(api.patch(node, &PatchParams::default(), &patch).await.map(drop)?) }).await
 }

@@ -56,16 +56,7 @@ impl PodConnector for PortForwardConnector {
         options: &'a ConnectOptions,
     ) -> BoxFuture<'a, Result<Box<dyn EtcdConnection>, Error>> {
         Box::pin(async move {
-            let mut forward = client.port_forward(KUBE_SYSTEM, &format!("etcd-{node}"), etcd::CLIENT_PORT).await?;
-            let stream = forward.take_stream().ok_or_else(no_stream)?;
-            let client = match EtcdClient::connect(stream, options, node).await {
-                Ok(client) => client,
-                Err(error) => {
-                    let reported =
-                        forward.take_error().await.map(|reason| etcd::Error::Connect { node: node.to_owned(), reason });
-                    return Err(reported.unwrap_or(error).into());
-                }
-            };
+            let (client, forward) = forward_etcd(client, node, options).await?;
             Ok(Box::new(PortForwardedEtcd { client, _forward: forward }) as Box<dyn EtcdConnection>)
         })
     }
@@ -90,7 +81,26 @@ impl PodConnector for PortForwardConnector {
     }
 }
 
-fn no_stream() -> Error {
+/// Connects to the etcd member on a Node. The port-forward carries the connection.
+pub async fn forward_etcd(
+    client: &WorkloadClient,
+    node: &str,
+    options: &ConnectOptions,
+) -> Result<(EtcdClient, PortForward), Error> {
+    let mut forward = client.port_forward(KUBE_SYSTEM, &format!("etcd-{node}"), etcd::CLIENT_PORT).await?;
+    let stream = forward.take_stream().ok_or_else(no_stream)?;
+    let client = match EtcdClient::connect(stream, options, node).await {
+        Ok(client) => client,
+        Err(error) => {
+            let reported =
+                forward.take_error().await.map(|reason| etcd::Error::Connect { node: node.to_owned(), reason });
+            return Err(reported.unwrap_or(error).into());
+        }
+    };
+    Ok((client, forward))
+}
+
+pub(super) fn no_stream() -> Error {
     Error::Content("the port-forward has no stream".to_owned())
 }
 

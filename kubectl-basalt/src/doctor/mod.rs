@@ -258,7 +258,7 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
             .otherwise("this machine reaches all members of etcd"),
         each("certificates", &|view| clusters::certificates(view, facts.now))
             .needs(&["clusters", "machines"])
-            .otherwise("no certificate of a control plane expires within 30 days"),
+            .otherwise("no certificate of a cluster expires soon"),
         backup
             .needs(&["clusters", "machines", "etcdbackups"])
             .otherwise("all clusters have a recent backup with all their machines"),

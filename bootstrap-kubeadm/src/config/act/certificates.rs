@@ -1,9 +1,17 @@
-//! Effects on the Secrets with the certificates of a cluster that has no control plane object.
+//! Effects on the Secrets with the certificates of a cluster.
 
 use cluster_api::owner;
 use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::OwnerReference};
-use kubeadm::{api::v1beta2::GROUP, pki::Purpose};
-use manager::{ReconcileError, fault};
+use kube::ResourceExt;
+use kubeadm::{
+    api::{
+        spec::KubeadmConfigSpec,
+        v1beta2::{GROUP, KubeadmConfig},
+    },
+    pki::Purpose,
+    rotation::{self, REVISION},
+};
+use manager::{ObjectKey, ReconcileError, fault};
 use serde_json::json;
 
 use super::{
@@ -15,6 +23,38 @@ use super::{
 };
 
 impl Actor {
+    /// Returns the certificates for boot data, and the spec with the files that they need. If they have been rotated, their
+    /// revision is recorded. A rotation writes the cluster CA last, so the others are at least as new as that revision.
+    pub(super) async fn current_certificates(
+        &self,
+        facts: &Facts,
+        role: MachineRole,
+    ) -> Result<(Certificates, KubeadmConfigSpec), CertificatesError> {
+        let (key, mut spec) = (certificates::secret_key(facts, Purpose::ClusterCa), facts.config.spec.0.clone());
+        // A pool generates its data again and again, and cannot be rotated.
+        let authority = if facts.owner.is_pool { None } else { self.secrets.get_live(&key).await? };
+        let revision = authority.map_or(0, |secret| rotation::revision(&*secret));
+        if revision == 0 {
+            return Ok((certificates::find_certificates(facts, role, &self.secrets).await?, spec));
+        }
+        for purpose in role.purposes(facts).into_iter().filter(|purpose| *purpose != Purpose::ClusterCa) {
+            self.secrets.get_live(&certificates::secret_key(facts, purpose)).await?;
+        }
+        let found = certificates::find_certificates(facts, role, &self.secrets).await?;
+        if let Some((_, authority)) = found.first().filter(|_| role != MachineRole::JoinWorker) {
+            let endpoint = facts.endpoint().filter(|_| role == MachineRole::JoinControlPlane);
+            rotation::add_files(&mut spec, authority, endpoint.as_deref(), self.clock.now())
+                .map_err(|error| CertificatesError::NotGenerated { secret: key.name, reason: error.to_string() })?;
+        }
+        // An earlier attempt may have stored data, which the machine may have read.
+        if !facts.config.annotations().contains_key(REVISION) {
+            let (key, uid) = (ObjectKey::of(&*facts.config), facts.config.uid());
+            let patch = json!({"metadata": {"uid": uid, "annotations": {REVISION: revision.to_string()}}});
+            fault::around("record-revision", self.writer.merge_unchecked::<KubeadmConfig>(&key, &patch)).await?;
+        }
+        Ok((found, spec))
+    }
+
     /// Reads the certificates of the cluster, and creates missing ones. Certificates for external etcd are never
     /// created: users must provide them.
     ///

@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
+use kubeadm::api::spec::KubeadmConfigSpec;
 use manager::{
     BlockingExecutor, ErrorCategory, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Writer,
     bounded_cache::{BoundedCache, MAX_OBJECTS},
@@ -41,6 +42,7 @@ pub const EFFECTS: &[&str] = &[
     "create-certificates",
     "take-over-certificates",
     "record-endpoint",
+    "record-revision",
     "create-token",
     "record-discovery",
     "create-data-secret",
@@ -185,7 +187,7 @@ impl Actor {
         };
         // Validate before taking the lock: an invalid config must not keep other machines from initializing the
         // cluster.
-        render::init(facts, &[], &resolved).map_err(|error| refuse(&error, report))?;
+        render::init(facts, &facts.config.spec.0, &[], &resolved).map_err(|error| refuse(&error, report))?;
         let is_managed = facts.cluster.spec.control_plane_ref.is_some();
         let found =
             if is_managed { Some(find_certificates(facts, MachineRole::Init, &self.secrets).await) } else { None };
@@ -213,11 +215,14 @@ impl Actor {
             Ok(resolved) => resolved,
             Err(error) => return missing_reference(error, report),
         };
-        let found = find_certificates(facts, MachineRole::Init, &self.secrets).await;
-        self.create_cluster(facts, &resolved, Some(found), report).await
+        let (certificates, spec) = match self.current_certificates(facts, MachineRole::Init).await {
+            Ok(found) => found,
+            Err(missing) => return missing_certificates(missing, true, report),
+        };
+        self.store_init(facts, &spec, &certificates, &resolved, report).await
     }
 
-    /// Generates the bootstrap data for the machine that initializes or restores the cluster. No other machine may do so.
+    /// Generates the bootstrap data for the machine that initializes the cluster. No other machine may do so.
     async fn create_cluster(
         &self,
         facts: &Facts,
@@ -234,9 +239,20 @@ impl Actor {
             Ok(found) => found,
             Err(missing) => return missing_certificates(missing, is_managed, report),
         };
+        self.store_init(facts, &facts.config.spec.0, &certificates, resolved, report).await
+    }
+
+    async fn store_init(
+        &self,
+        facts: &Facts,
+        spec: &KubeadmConfigSpec,
+        certificates: &Certificates,
+        resolved: &ResolvedReferences,
+        report: &mut Report,
+    ) -> Result<Outcome, ReconcileError> {
         self.certificate_owners.insert(facts.cluster.uid().unwrap_or_default(), ());
         report.set_certificates_available();
-        let rendered = render::init(facts, &certificates, resolved);
+        let rendered = render::init(facts, spec, certificates, resolved);
         self.record_endpoint(facts, report).await?;
         self.store_data_secret(facts, rendered, report).await?;
         Ok(Outcome::AwaitChange)
@@ -279,7 +295,8 @@ impl Actor {
             Err(error) => return missing_reference(error, report),
         };
         // Validate before creating a token, so that an invalid config does not create tokens.
-        render::join(facts, &[], &resolved, control_plane).map_err(|error| refuse(&error, report))?;
+        render::join(facts, &facts.config.spec.0, &[], &resolved, control_plane)
+            .map_err(|error| refuse(&error, report))?;
         let role = if control_plane { MachineRole::JoinControlPlane } else { MachineRole::JoinWorker };
         let certificates = match find_certificates(facts, role, &self.secrets).await {
             Ok(found) => found,
@@ -289,7 +306,11 @@ impl Actor {
         if let Some(again) = self.complete_discovery(facts, &certificates, control_plane, report).await? {
             return Ok(Outcome::Requeue(again));
         }
-        let rendered = render::join(facts, &certificates, &resolved, control_plane);
+        let (certificates, spec) = match self.current_certificates(facts, role).await {
+            Ok(found) => found,
+            Err(missing) => return missing_certificates(missing, true, report),
+        };
+        let rendered = render::join(facts, &spec, &certificates, &resolved, control_plane);
         self.store_data_secret(facts, rendered, report).await?;
         self.release_lock(facts).await;
         Ok(Outcome::Requeue(self.settings.token_ttl / 3))

@@ -8,6 +8,19 @@ use super::{
     *,
 };
 
+fn init(facts: &Facts, certificates: &[(Purpose, KeyPair)], resolved: &ResolvedReferences) -> Result<Vec<u8>, Error> {
+    super::init(facts, &facts.config.spec.0, certificates, resolved)
+}
+
+fn join(
+    facts: &Facts,
+    certificates: &[(Purpose, KeyPair)],
+    resolved: &ResolvedReferences,
+    control_plane: bool,
+) -> Result<Vec<u8>, Error> {
+    super::join(facts, &facts.config.spec.0, certificates, resolved, control_plane)
+}
+
 fn certificates(external_etcd: bool) -> Certificates {
     let make = |purpose: Purpose| purpose.generate(EncryptionAlgorithm::EcdsaP256, None, Timestamp::now()).unwrap();
     Purpose::for_control_plane(external_etcd).into_iter().map(|purpose| (purpose, make(purpose))).collect()

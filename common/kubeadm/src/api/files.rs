@@ -37,6 +37,14 @@ pub struct File {
     pub content_format: Option<ContentFormat>,
 }
 
+impl File {
+    /// Returns a file that belongs to root.
+    pub fn of_root(path: impl Into<String>, permissions: &str, content: impl Into<String>) -> Self {
+        let (owner, permissions) = ("root:root".to_owned(), permissions.to_owned());
+        Self { path: path.into(), owner, permissions, content: content.into(), ..Self::default() }
+    }
+}
+
 /// Encoding in which the file's content is given: `base64`, `gzip` or `gzip+base64`. The machine writes it decoded.
 /// Defaults to plain text. The format `ignition` supports only plain text and `base64`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

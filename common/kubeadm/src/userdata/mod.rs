@@ -83,7 +83,8 @@ pub(crate) fn init_path(format: Format) -> &'static str {
     }
 }
 
-pub(crate) fn certificates_dir(cluster: &ClusterConfiguration) -> &str {
+/// Returns the directory of the certificates on a machine.
+pub fn certificates_dir(cluster: &ClusterConfiguration) -> &str {
     match cluster.certificates_dir.trim_end_matches('/') {
         "" => "/etc/kubernetes/pki",
         folder => folder,
@@ -103,14 +104,7 @@ pub fn certificate_files(purpose: Purpose, pair: &KeyPair, cluster: &ClusterConf
             None => return Vec::new(),
         },
     };
-    let file = |path: String, permissions: &str, content: &str| File {
-        path,
-        owner: "root:root".to_owned(),
-        permissions: permissions.to_owned(),
-        content: content.to_owned(),
-        ..File::default()
-    };
-    [file(certificate, "0640", &pair.certificate), file(key, "0600", &pair.key)]
+    [File::of_root(certificate, "0640", &pair.certificate), File::of_root(key, "0600", pair.key.as_str())]
         .into_iter()
         .filter(|file| !file.content.is_empty() && !file.path.is_empty())
         .collect()

@@ -5,7 +5,7 @@
 //! connections are not affected.
 
 use std::{
-    fs,
+    fmt, fs,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -22,6 +22,8 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject};
 use tokio_util::sync::CancellationToken;
+
+use crate::{ObjectKey, metrics::Metrics};
 
 /// The certificate files are missing or invalid.
 #[derive(Debug, thiserror::Error)]
@@ -48,16 +50,33 @@ pub enum CertificateError {
 }
 
 /// A certificate with its key. It can be replaced while a server uses it.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Certificate {
     current: ArcSwapOption<CertifiedKey>,
+    /// The metrics that have its expiry, and the namespace of the provider.
+    reported: Option<(Arc<Metrics>, String)>,
+}
+
+impl fmt::Debug for Certificate {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Certificate").finish_non_exhaustive()
+    }
 }
 
 impl Certificate {
+    /// Returns the certificate of webhooks, whose expiry is a metric.
+    pub(crate) fn of_webhooks(metrics: &Arc<Metrics>, namespace: &str) -> Self {
+        Self { reported: Some((Arc::clone(metrics), namespace.to_owned())), ..Self::default() }
+    }
+
     /// Replaces the certificate. `chain` and `key` are in PEM. If they do not match, the old certificate remains in
     /// use.
     pub(crate) fn set(&self, chain: &[u8], key: &[u8]) -> Result<(), String> {
         self.current.store(Some(Arc::new(certified_key(chain, key)?)));
+        if let Some((metrics, namespace)) = &self.reported {
+            let end = crypto::pki::expiry(&String::from_utf8_lossy(chain)).unwrap_or_default();
+            metrics.set_expiry(&ObjectKey::new(namespace, ""), "Webhook", Some(end));
+        }
         Ok(())
     }
 

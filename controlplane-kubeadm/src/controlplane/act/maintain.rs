@@ -102,7 +102,8 @@ impl ControlPlaneReconciler {
     }
 }
 
-fn bind_port(config: &KubeadmConfigSpec) -> u16 {
+/// Returns the port of the API server of a machine.
+pub fn bind_port(config: &KubeadmConfigSpec) -> u16 {
     let init = config.init_configuration.as_ref().and_then(|init| init.local_api_endpoint.as_ref());
     let join = config.join_configuration.as_ref().and_then(|join| join.control_plane.as_ref());
     let join = join.and_then(|control_plane| control_plane.local_api_endpoint.as_ref());

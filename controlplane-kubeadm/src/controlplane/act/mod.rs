@@ -29,6 +29,7 @@ use manager::{
 };
 use serde_json::{Map, Value, json};
 
+pub(crate) use self::maintain::bind_port;
 pub(super) use self::restore::{own_restore, release_restore, write_restore_status};
 use super::{
     ControlPlaneReconciler,
@@ -69,6 +70,7 @@ pub const EFFECTS: &[&str] = &[
     "note-on-control-plane",
     "delete-machine",
     "move-etcd-leader",
+    "stop-api-server",
     "remove-etcd-member",
     "remove-hook",
     "write-kubeadm-config",
@@ -245,6 +247,11 @@ impl ControlPlaneReconciler {
                 let through = inspection.remaining_nodes(observed);
                 self.actor.remove_etcd_member(inspection, (*id, name), &through).await?;
             }
+            Step::StopApiServer { node, leadership_transfer } => {
+                self.transfer_leadership(inspection, leadership_transfer.as_ref()).await?;
+                let mark = workload::mark_leaving(inspection.client()?, node, self.clock.now());
+                fault::around("stop-api-server", mark).await?;
+            }
             Step::RemovePreTerminateHook { machine, removal } => {
                 if self.remove_machine_from_etcd(observed, inspection, report, machine, removal.as_ref()).await? {
                     // The connection may end at the API server that has just lost its etcd member, where requests hang.
@@ -379,13 +386,17 @@ mod tests {
 
     /// Crash tests iterate over the list, so an effect that is missing from it would never be tested.
     #[test]
-    fn lists_every_effect_and_has_them_all_in_this_folder() {
+    fn lists_every_effect_and_has_them_all_in_the_folders_act() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let mut found = fault::effects_in(&sources.join("controlplane/act")).unwrap();
-        assert_eq!(found, fault::effects_in(&sources).unwrap());
-        found.dedup();
-        let mut listed = EFFECTS.to_vec();
-        listed.sort_unstable();
-        assert_eq!(found, listed);
+        let mut all = Vec::new();
+        for (folder, listed) in [("controlplane/act", EFFECTS), ("rotation/act", crate::rotation::EFFECTS)] {
+            let (mut found, mut listed) = (fault::effects_in(&sources.join(folder)).unwrap(), listed.to_vec());
+            all.extend(found.clone());
+            found.dedup();
+            listed.sort_unstable();
+            assert_eq!(found, listed);
+        }
+        all.sort();
+        assert_eq!(all, fault::effects_in(&sources).unwrap());
     }
 }

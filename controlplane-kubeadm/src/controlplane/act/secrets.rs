@@ -229,6 +229,12 @@ impl ClusterSecrets {
         Ok(Some(KeyPair { certificate: text("tls.crt"), key: text("tls.key").into() }))
     }
 
+    /// Returns an entry of a Secret of the cluster.
+    pub async fn text(&self, desired: &DesiredState, name: &str, key: &str) -> Result<Option<String>, ReconcileError> {
+        let found = self.cache.get_within(MAX_AGE, &ObjectKey::new(&desired.namespace, name)).await?;
+        Ok(found.map(|found| String::from_utf8_lossy(value(&found, key).unwrap_or_default()).into_owned()))
+    }
+
     /// Returns how etcd is reached.
     pub async fn etcd(&self, desired: &DesiredState, cluster: &ObjectKey) -> Result<EtcdAccess, ReconcileError> {
         if !desired.has_managed_etcd() {

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     api::{
         names::{
-            condition::{RECONCILING, RESTORING},
+            condition::{EXPIRING, RECONCILING, RESTORING, ROTATING},
             machine,
         },
         v1beta2::KubeadmControlPlane,
@@ -107,7 +107,11 @@ impl ControlPlaneReconciler {
             *shown == status || delay.should_delay(delay::is_significant_status_change(shown, &status))
         });
         if !is_delayed {
-            let write = self.actor.writer.apply_status(&*observed.control_plane, &status, &[RECONCILING, RESTORING]);
+            let write = self.actor.writer.apply_status(
+                &*observed.control_plane,
+                &status,
+                &[EXPIRING, RECONCILING, RESTORING, ROTATING],
+            );
             outcome = outcome.and(fault::around("write-status", write).await);
         }
         self.retained.lock().entry(key).or_default().delayed_since = delay.waiting_since();

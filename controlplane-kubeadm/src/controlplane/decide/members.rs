@@ -6,7 +6,7 @@ use etcd::{EtcdClusterView, EtcdMember};
 use jiff::SignedDuration;
 
 use super::{
-    super::facts::{Facts, MachineFact},
+    super::facts::{Facts, MachineFact, Shutdown},
     Step, Wait,
     projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
 };
@@ -133,7 +133,7 @@ fn deletion_step(facts: &Facts, leaving: &MachineFact) -> Result<Step, Wait> {
         return Err(Wait::LastHealthy(leaving.name.clone()));
     }
     let view = match &facts.etcd {
-        EtcdState::External => return Ok(remove_hook),
+        EtcdState::External => return stop_api_server(facts, leaving, Vec::new()).unwrap_or(Ok(remove_hook)),
         EtcdState::Unknown(reason) => return Err(Wait::Unreachable(reason.clone())),
         EtcdState::Known(view) => view,
     };
@@ -167,7 +167,30 @@ fn deletion_step(facts: &Facts, leaving: &MachineFact) -> Result<Step, Wait> {
         node: member.name.clone(),
         transferees: transferees(facts, leaving, &member.name)?,
     };
-    Ok(Step::RemovePreTerminateHook { machine: leaving.name.clone(), removal: Some(removal) })
+    stop_api_server(facts, leaving, removal.transferees.clone())
+        .unwrap_or_else(|| Ok(Step::RemovePreTerminateHook { machine: leaving.name.clone(), removal: Some(removal) }))
+}
+
+/// Returns the decision while the API server of a Machine may get requests, which would fail without its etcd member.
+fn stop_api_server(
+    facts: &Facts,
+    leaving: &MachineFact,
+    transferees: Vec<(u64, String)>,
+) -> Option<Result<Step, Wait>> {
+    let node = leaving.node.clone()?;
+    match leaving.shutdown {
+        Shutdown::Abrupt => None,
+        Shutdown::Possible => {
+            let leadership_transfer = (!transferees.is_empty()).then(|| (node.clone(), transferees));
+            Some(Ok(Step::StopApiServer { node, leadership_transfer }))
+        }
+        Shutdown::EndsAt(end) => {
+            // A mark from the future must not hold up the deletion.
+            let rest = end.duration_since(facts.now);
+            (rest.is_positive() && rest <= SignedDuration::from_mins(1))
+                .then(|| Err(Wait::Leaving(rest.unsigned_abs())))
+        }
+    }
 }
 
 /// Finds the etcd member of a Machine that is being deleted by its Node. A joining Machine may have a member before its

@@ -50,6 +50,13 @@ pub enum Step {
         /// Name of the member; empty if it never started.
         name: String,
     },
+    /// Asks the API server of a Machine that is being deleted to leave the load balancer.
+    StopApiServer {
+        /// Name of its Node.
+        node: String,
+        /// See [`Step::Delete`]. Without its API server, the kubelet forwards no port.
+        leadership_transfer: Option<LeadershipTransfer>,
+    },
     /// Removes this provider's pre-terminate hook from a Machine that is being deleted, after its etcd member is
     /// removed.
     RemovePreTerminateHook {
@@ -95,6 +102,8 @@ pub enum Wait {
     Terminating,
     /// The Node of a Machine is being drained.
     Draining(String),
+    /// The API server of a Machine finishes its requests for this time.
+    Leaving(Duration),
     /// Another controller's pre-terminate hook blocks the deletion of a Machine.
     OtherHook(String),
     /// A Machine that is being deleted runs the only healthy control plane components.
@@ -130,7 +139,12 @@ impl Wait {
                 condition::ETCD,
                 format!("Waiting for the etcd member of Machine {machine} to join before a Machine is deleted"),
             ),
-            Self::Preflight(_) | Self::Terminating | Self::Draining(_) | Self::OtherHook(_) | Self::Unreachable(_) => {
+            Self::Preflight(_)
+            | Self::Terminating
+            | Self::Draining(_)
+            | Self::Leaving(_)
+            | Self::OtherHook(_)
+            | Self::Unreachable(_) => {
                 return None;
             }
         })
@@ -142,6 +156,7 @@ impl Wait {
             Self::Preflight(blocked) if !blocked.machine_deleting && blocked.etcd_upgrade_refusal.is_none() => {
                 Duration::from_secs(15)
             }
+            Self::Leaving(rest) => *rest,
             Self::Unreachable(_) | Self::OrphanedMember(_) | Self::Join(_) => Duration::from_secs(10),
             _ => Duration::from_secs(30),
         }

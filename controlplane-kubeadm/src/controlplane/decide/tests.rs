@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp, ToSpan};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::{
-    super::facts::{MachineFact, NodeFact, RemediationLimits},
+    super::facts::{MachineFact, NodeFact, RemediationLimits, Shutdown},
     *,
 };
 use crate::{
@@ -43,6 +43,7 @@ fn healthy(index: usize, age: i64) -> MachineFact {
         failure_domain: String::new(),
         annotations: BTreeMap::from([(CLEANUP_HOOK.to_owned(), String::new())]),
         conditions: Vec::new(),
+        shutdown: Shutdown::Abrupt,
         has_ready_etcd_pod: true,
         has_served: true,
         rollout_reasons: Vec::new(),
@@ -574,6 +575,7 @@ proptest! {
     ) {
         let facts = facts_of(&states, replicas, max_surge, leader);
         match next(&facts).next {
+            Ok(Step::StopApiServer { .. }) => prop_assert!(false, "these API servers have no delay"),
             Ok(Step::RemoveOrphanedMember { id, name }) => {
                 let index = index_of(id);
                 prop_assert!(facts.machines.iter().all(|machine| machine.node.as_deref() != Some(name.as_str())));

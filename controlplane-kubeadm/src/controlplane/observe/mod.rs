@@ -6,7 +6,7 @@ mod compare;
 mod restore;
 mod workload;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_api::{
     labels::{CERTIFICATES_EXPIRY, CLUSTER_NAME, CONTROL_PLANE},
@@ -16,13 +16,13 @@ use cluster_api::{
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kube::ResourceExt;
-use kubeadm::api::v1beta2::KubeadmConfig;
+use kubeadm::{api::v1beta2::KubeadmConfig, leaving, rotation};
 use manager::{ErrorCategory, Informer, ObjectKey, ReconcileError};
 
 use super::{
     decide::upgrade::etcd_target,
     desired_state::DesiredState,
-    facts::{Facts, MachineFact, NodeFact, RemediationData},
+    facts::{Facts, MachineFact, NodeFact, RemediationData, Shutdown},
     health::{self, CheckedMachine},
 };
 use crate::{
@@ -55,6 +55,8 @@ pub struct Caches {
     pub configs: Informer<KubeadmConfig>,
     /// `EtcdRestore` objects, indexed by [`BY_CLUSTER`].
     pub restores: Informer<operations::EtcdRestore>,
+    /// `CredentialRotation` objects, which have the names of their Clusters.
+    pub rotations: Informer<operations::CredentialRotation>,
 }
 
 /// State of the management cluster at the beginning of a reconcile.
@@ -86,6 +88,8 @@ pub struct ManagementState {
     pub infrastructure: BTreeMap<String, Arc<ObjectMeta>>,
     /// Restores of the cluster that have not ended: the one that runs first, then by age.
     pub restores: Vec<Arc<operations::EtcdRestore>>,
+    /// The rotation of the cluster.
+    pub rotation: Option<Arc<operations::CredentialRotation>>,
     /// Metadata of the infrastructure template; `Err` describes what is missing.
     pub template: Result<Arc<ObjectMeta>, String>,
     /// Differences of each Machine from the spec that require a rollout, by Machine name.
@@ -101,8 +105,13 @@ impl ManagementState {
         cluster: Arc<Cluster>,
         now: Timestamp,
     ) -> Result<Self, ReconcileError> {
-        let desired = DesiredState::of(&control_plane, &cluster);
+        let mut desired = DesiredState::of(&control_plane, &cluster);
         let key = ObjectKey::of(&*cluster);
+        let rotation = caches.rotations.get(&key);
+        if required_revision(rotation.as_deref()).is_some() {
+            // Core loses its connection when the CA changes. A Node that it leaves would block the next one of that name.
+            desired.deletion.get_or_insert_default().node_deletion_timeout_seconds = Some(0);
+        }
         let all = caches.machines.by_index(BY_CLUSTER, &key.to_string());
         let certificates_in_use = control_plane.is_initialized()
             || control_plane.annotations().contains_key(SERVED)
@@ -123,6 +132,7 @@ impl ManagementState {
             configs: BTreeMap::new(),
             infrastructure: BTreeMap::new(),
             restores: restore::unfinished(caches, &key),
+            rotation,
             template: Err(String::new()),
             rollout_reasons: BTreeMap::new(),
             cluster,
@@ -190,7 +200,11 @@ impl ManagementState {
             Err(error) => return Err(error),
         };
         let spec = config.as_ref().map(|config| &config.spec.0);
-        let reasons = compare::rollout_reasons(&self.desired, machine, spec, infrastructure.as_deref(), self.now);
+        let mut reasons = compare::rollout_reasons(&self.desired, machine, spec, infrastructure.as_deref(), self.now);
+        let revisions = config.as_deref().and_then(boot_revision).zip(required_revision(self.rotation.as_deref()));
+        if revisions.is_some_and(|(own, required)| own < required) {
+            reasons.push("Credentials are being rotated".to_owned());
+        }
         self.rollout_reasons.insert(name.clone(), reasons);
         self.configs.extend(config.map(|config| (name.clone(), config)));
         self.infrastructure.extend(infrastructure.map(|metadata| (name, metadata)));
@@ -323,6 +337,10 @@ impl ManagementState {
             has_ready_etcd_pod: workload
                 .zip(node.as_deref())
                 .is_some_and(|(workload, node)| health::has_ready_etcd_pod(workload, node)),
+            shutdown: shutdown(
+                self.configs.get(&name).and_then(|config| leaving::delay(&config.spec.0)),
+                workload.and_then(|workload| workload.nodes.as_ref().ok()?.get(node.as_ref()?)),
+            ),
             created: machine.metadata.creation_timestamp.as_ref().map_or(self.now, |time| time.0),
             deleting: machine.metadata.deletion_timestamp.as_ref().map(|time| time.0),
             node,
@@ -335,6 +353,15 @@ impl ManagementState {
             name,
         }
     }
+}
+
+fn required_revision(rotation: Option<&operations::CredentialRotation>) -> Option<i64> {
+    rotation?.status.as_ref()?.control_plane_revision
+}
+
+/// Returns the revision of the credentials in the boot data of a KubeadmConfig; `None` while it has none.
+pub fn boot_revision(config: &KubeadmConfig) -> Option<i64> {
+    config.status.as_ref().filter(|status| !status.data_secret_name.is_empty()).map(|_| rotation::revision(config))
 }
 
 /// Returns the control plane of a Cluster, if it is a KubeadmControlPlane.
@@ -350,6 +377,19 @@ fn belongs_to_control_plane(config: &KubeadmConfig, cluster: &ObjectKey) -> bool
     config.metadata.namespace.as_ref() == Some(&cluster.namespace)
         && labels.get(CLUSTER_NAME) == Some(&cluster.name)
         && labels.contains_key(CONTROL_PLANE)
+}
+
+fn shutdown(delay: Option<Duration>, node: Option<&Node>) -> Shutdown {
+    /// Time for the machine to notice the request, and for the last requests to its API server.
+    const MARGIN: Duration = Duration::from_secs(5);
+    let Some((delay, node)) = delay.zip(node) else { return Shutdown::Abrupt };
+    let asked = node.annotations().get(leaving::ANNOTATION).and_then(|text| text.parse::<Timestamp>().ok());
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    match asked.and_then(|time| time.checked_add(delay + MARGIN).ok()) {
+        Some(end) => Shutdown::EndsAt(end),
+        None if conditions.any(|it| it.type_ == "Ready" && it.status == "True") => Shutdown::Possible,
+        None => Shutdown::Abrupt,
+    }
 }
 
 fn has_expiry(config: &KubeadmConfig) -> bool {

@@ -129,7 +129,12 @@ fn from_wait(facts: &Facts, wait: &Wait) -> Option<WarningEvent> {
         Wait::LastHealthy(_) | Wait::Quorum(_) | Wait::OrphanedMember(_) => {
             wait.condition_message().map(|(_, why)| warning("ScaleDown", FAILED_SCALE_DOWN, why))
         }
-        Wait::Terminating | Wait::Draining(_) | Wait::OtherHook(_) | Wait::Join(_) | Wait::Unreachable(_) => None,
+        Wait::Terminating
+        | Wait::Draining(_)
+        | Wait::Leaving(_)
+        | Wait::OtherHook(_)
+        | Wait::Join(_)
+        | Wait::Unreachable(_) => None,
     }
 }
 
@@ -175,6 +180,7 @@ mod tests {
             next: Some(next),
             add_ons: None,
             restoring: None,
+            expiring: None,
             failure: None,
         }
     }

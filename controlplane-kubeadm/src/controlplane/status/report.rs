@@ -8,6 +8,7 @@ use cluster_api::{
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use operations::rotation::reason::{ABORTED, COMPLETED};
 use serde_json::{Value, json};
 
 use super::{ClusterState, StatusInputs};
@@ -48,6 +49,8 @@ pub struct ReconcileReport {
     pub add_ons: Option<String>,
     /// The condition `Restoring`, while a restore runs.
     pub restoring: Option<ConditionUpdate>,
+    /// The condition `CertificatesExpiring`, if it is true.
+    pub expiring: Option<ConditionUpdate>,
     /// Why the reconcile ended early.
     pub failure: Option<String>,
 }
@@ -76,6 +79,7 @@ impl ReconcileReport {
             next: None,
             add_ons: None,
             restoring: kept(condition::RESTORING),
+            expiring: kept(condition::EXPIRING),
             failure: None,
         }
     }
@@ -202,7 +206,11 @@ pub fn build_status(
         paused: report.paused.clone(),
     };
     let mut updates = status::conditions(&inputs);
-    updates.extend(report.restoring.clone());
+    updates.extend([&report.restoring, &report.expiring].into_iter().flatten().cloned());
+    let rotating = observed.rotation.as_deref().and_then(operations::CredentialRotation::ready);
+    let rotating = rotating.filter(|ready| ![COMPLETED, ABORTED].contains(&ready.reason.as_str()));
+    updates
+        .extend(rotating.map(|ready| ConditionUpdate::new(condition::ROTATING, true, &ready.reason, &ready.message)));
     // Conditions that this reconcile did not evaluate keep their last state.
     for type_ in [condition::ETCD, condition::COMPONENTS] {
         if updates.iter().all(|update| update.type_ != type_) {

@@ -26,6 +26,7 @@ fn machine_fact(name: &str, holds: bool) -> MachineFact {
         failure_domain: String::new(),
         annotations: BTreeMap::new(),
         conditions: update_conditions(&[], updates.collect(), None, now() - SignedDuration::from_mins(1)),
+        shutdown: crate::controlplane::facts::Shutdown::Abrupt,
         has_ready_etcd_pod: holds,
         has_served: holds,
         rollout_reasons: Vec::new(),

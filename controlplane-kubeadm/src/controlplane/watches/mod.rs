@@ -22,18 +22,17 @@ use super::{
     unattended,
 };
 use crate::{
-    api::v1beta2::KubeadmControlPlane,
     external_objects::ExternalObjects,
     workload::{MachineConnector, PodConnector, WorkloadWatcher},
 };
 
-/// Registers the controller with a manager and returns its caches of control planes and Clusters.
-pub fn register(
+/// Registers the controller with a manager and returns its caches.
+pub(crate) fn register(
     manager: &mut Manager,
     settings: Settings,
     pods: Arc<dyn PodConnector>,
     machine_connector: Arc<dyn MachineConnector>,
-) -> (Informer<KubeadmControlPlane>, Informer<Cluster>) {
+) -> Caches {
     let caches = Caches {
         control_planes: manager.informer(Informer::default()),
         clusters: manager.informer(Informer::default()),
@@ -42,6 +41,7 @@ pub fn register(
         // Installations that replace only the image of the provider do not have the CRD.
         restores: manager
             .informer(Informer::optional().index(BY_CLUSTER, |restore| vec![cluster_of(restore).to_string()])),
+        rotations: manager.informer(Informer::optional()),
     };
     let external_objects = Arc::new(ExternalObjects::new(manager.client(), manager.clock()));
     let watcher = WorkloadWatcher::default();
@@ -56,12 +56,13 @@ pub fn register(
         clock: manager.clock(),
         random: manager.random(),
         events: manager.events(),
+        metrics: manager.metrics(),
         grace_period: settings.grace_period,
         retained: Mutex::default(),
     };
-    let Caches { control_planes, clusters, machines, configs, restores } = caches.clone();
+    let Caches { control_planes, clusters, machines, configs, restores, rotations } = caches.clone();
     unattended::register(manager, &caches);
-    let of_restore = clusters.clone();
+    let (of_restore, of_rotation, all) = (clusters.clone(), clusters.clone(), caches.clone());
     let of_machine = caches.clone();
     let enqueuer = manager
         .controller("kubeadmcontrolplane", &control_planes, reconciler, settings.concurrency)
@@ -72,10 +73,14 @@ pub fn register(
             let cluster = new.or(old).and_then(|restore| of_restore.get(&cluster_of(restore)));
             cluster.as_deref().and_then(control_plane_of_cluster).into_iter().collect()
         })
+        .watches(&rotations, move |old, new| {
+            let cluster = new.or(old).and_then(|rotation| of_rotation.get(&ObjectKey::of(rotation)));
+            cluster.as_deref().and_then(control_plane_of_cluster).into_iter().collect()
+        })
         .enqueuer();
     MetadataPoller::register(manager, &control_planes, external_objects, enqueuer.clone());
     watcher.on_change(move |key| enqueuer.enqueue(key));
-    (control_planes, clusters)
+    all
 }
 
 /// Returns the value of a Machine in the index [`BY_CLUSTER`].

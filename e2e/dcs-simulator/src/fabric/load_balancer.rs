@@ -1,5 +1,5 @@
-//! A TCP load balancer. It distributes connections to backends whose `GET /healthz` returns 200 over HTTPS, and closes
-//! the connections of a backend that becomes unhealthy.
+//! A TCP load balancer. It distributes connections to backends whose `GET /readyz` returns 200 over HTTPS, and closes
+//! the connections of a backend shortly after it has become unhealthy.
 
 use std::{
     net::SocketAddr,
@@ -30,6 +30,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_INTERVAL: Duration = Duration::from_secs(300);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time in which requests to an unhealthy backend can end.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
 /// Number of consecutive failed checks after which a backend is unhealthy.
 const MAX_FAILURES: u32 = 3;
 /// Maximum number of connections.
@@ -134,7 +136,10 @@ async fn forward(mut client: TcpStream, backends: &[Backend], next: &AtomicUsize
         let _ = server.set_nodelay(true);
         tokio::select! {
             _ = copy_bidirectional(&mut client, &mut server) => {}
-            _ = is_healthy.wait_for(|is_healthy| !is_healthy) => {}
+            () = async {
+                _ = is_healthy.wait_for(|is_healthy| !is_healthy).await.map(drop);
+                tokio::time::sleep(DRAIN_TIME).await;
+            } => {}
         }
         return;
     }
@@ -179,7 +184,7 @@ async fn check(address: SocketAddr, is_frequent: bool) -> bool {
     });
     let Ok(client) = CLIENT.as_ref() else { return false };
     let connection = if is_frequent { "keep-alive" } else { "close" };
-    let request = client.get(format!("https://{address}/healthz")).header(http::header::CONNECTION, connection);
+    let request = client.get(format!("https://{address}/readyz")).header(http::header::CONNECTION, connection);
     match request.send().await {
         // The connection can be used again after the whole response was read.
         Ok(response) => response.status() == http::StatusCode::OK && response.bytes().await.is_ok(),

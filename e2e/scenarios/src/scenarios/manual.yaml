@@ -51,6 +51,8 @@
   skip: The build takes minutes. The scenarios with QEMU guests run it with `--soak`.
 - page: docs/backup.md
   skip: The commands need real nodes. The scenarios in recovery/ run them.
+- page: docs/credentials.md
+  skip: The command needs real nodes. The scenario that rotates all credentials runs it.
 - page: docs/runbooks.md
   skip: >-
     The commands are for clusters with a failure, and most of them run on their machines. The scenarios in recovery/ run

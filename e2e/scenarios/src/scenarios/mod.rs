@@ -21,10 +21,12 @@ mod quorum;
 pub mod recovery;
 mod released;
 mod remediation;
+mod rotation;
 mod self_hosted;
 pub mod steps;
 mod takeover;
 mod upgrade;
+mod user;
 mod virtual_address;
 pub mod workload;
 
@@ -129,6 +131,14 @@ enum Run {
     LostManagement,
     /// A snapshot is restored on a QEMU guest with the node image.
     RestoreOnNodeImage,
+    /// A client writes while the control plane is replaced, behind the site's load balancer or a virtual address.
+    Rollout { is_internal: bool },
+    /// Rotate the etcd CA, with crashes and mistakes.
+    EtcdRotation,
+    /// Move a cluster during a rotation, and abort that.
+    AbortedRotation,
+    /// Rotate all credentials while clients use them.
+    Rotation,
     /// Upgrade a cluster with persistent disks to the next minor version.
     Upgrade,
     /// Run the commands of the manual.
@@ -223,6 +233,11 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::DefaultTemplate,
     },
     Scenario {
+        name: "the etcd CA is rotated despite crashes and mistakes",
+        clusters: &[(33, 1, 0, BootFormat::Ignition)],
+        run: Run::EtcdRotation,
+    },
+    Scenario {
         name: "a cluster of the published provider is taken over",
         clusters: &[(13, 1, 1, BootFormat::Ignition)],
         run: Run::Takeover,
@@ -287,6 +302,26 @@ const SCENARIOS: &[Scenario] = &[
         name: "recovery from a lost management cluster",
         clusters: &[(30, 1, 1, BootFormat::Ignition)],
         run: Run::LostManagement,
+    },
+    Scenario {
+        name: "a rotation is moved and aborted, and upstream's providers take over",
+        clusters: &[(37, 1, 1, BootFormat::Ignition)],
+        run: Run::AbortedRotation,
+    },
+    Scenario {
+        name: "all credentials are rotated while the cluster serves",
+        clusters: &[(34, 1, 1, BootFormat::Ignition)],
+        run: Run::Rotation,
+    },
+    Scenario {
+        name: "no write fails in a rollout of three behind a load balancer",
+        clusters: &[(35, 3, 0, BootFormat::CloudConfig)],
+        run: Run::Rollout { is_internal: false },
+    },
+    Scenario {
+        name: "no write fails in a rollout with a virtual address",
+        clusters: &[(36, 1, 0, BootFormat::Ignition)],
+        run: Run::Rollout { is_internal: true },
     },
     Scenario {
         name: "killed at one effect per cluster",
@@ -375,7 +410,9 @@ async fn start(
     progress: &Progress,
 ) -> Result<Environment> {
     let (version, network) = (demo::pinned_version()?, Network::new(options.guests)?);
-    let balanced = scenarios.iter().filter(|scenario| scenario.run != Run::VirtualAddress);
+    let balanced = scenarios
+        .iter()
+        .filter(|scenario| !matches!(scenario.run, Run::VirtualAddress | Run::Rollout { is_internal: true }));
     let shapes = balanced.flat_map(|scenario| scenario.shapes(&version, network));
     let balancers = shapes.map(|shape| shape.balancer()).chain([manual::balancer(network)]).collect();
     let mut inventory = site::default_inventory(&inputs.binaries).await?;
@@ -395,7 +432,11 @@ impl Scenario {
             Run::Clusterctl | Run::MoveDuringHandover | Run::Remediation | Run::Manual | Run::Flavors => {
                 guests == Guests::Memory
             }
-            Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum => guests == Guests::Memory,
+            Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum | Run::EtcdRotation => {
+                guests == Guests::Memory
+            }
+            Run::AbortedRotation => guests == Guests::Memory,
+            Run::Rollout { .. } | Run::Rotation => guests == Guests::Sandbox,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             Run::Recovery | Run::RecoveryObstacles | Run::LostManagement | Run::RestoreOnNodeImage => {
                 guests == Guests::Sandbox
@@ -409,7 +450,7 @@ impl Scenario {
         match self.run {
             Run::Conformance if guests == Guests::Sandbox => &[Need::Backup],
             Run::Recovery | Run::LostManagement => &[Need::Backup, Need::Minio],
-            Run::RecoveryObstacles => &[Need::Backup],
+            Run::RecoveryObstacles | Run::Rotation => &[Need::Backup],
             Run::Manual => &[Need::Jq],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
@@ -432,7 +473,7 @@ impl Scenario {
     /// Whether a scenario takes too long for CI. Sandbox guests run only what depends on real nodes.
     fn needs_soak(&self, guests: Guests) -> bool {
         let needs_nodes = matches!(self.run, Run::CloudInit | Run::Conformance | Run::DefaultTemplate);
-        matches!(self.run, Run::SingleCrashes | Run::Released | Run::LostQuorum)
+        matches!(self.run, Run::SingleCrashes | Run::Released | Run::LostQuorum | Run::AbortedRotation)
             || guests != Guests::Memory && !needs_nodes
     }
 
@@ -498,6 +539,10 @@ impl Scenario {
             Run::RecoveryObstacles => recovery::with_obstacles(environment, &shapes[0], progress).await?,
             Run::LostManagement => recovery::take_over(environment, &shapes[0], progress).await?,
             Run::RestoreOnNodeImage => recovery::on_node_image(environment, &shapes[0], progress).await?,
+            Run::Rollout { is_internal } => rotation::rollout(environment, &shapes[0], is_internal, progress).await?,
+            Run::EtcdRotation => rotation::of_etcd_authority(environment, &shapes[0], progress).await?,
+            Run::AbortedRotation => rotation::moved_and_aborted(environment, &shapes[0], progress).await?,
+            Run::Rotation => rotation::of_everything(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::Released => released::run(environment, &shapes[0], progress).await?,
             Run::Manual => manual::run(environment, progress).await?,

@@ -1,6 +1,5 @@
 # Effects and single crash points that the life of a cluster with one control plane machine and one worker does not
 # reach, and what would reach them. Scaling reaches some of them, and the simulation others.
-
 adopt-machine: machines that are older than their control plane
 cluster-delete-rule: a rule needs two control plane machines
 cluster-endpoint: the manifests set the endpoint
@@ -17,7 +16,9 @@ disks-create: the next process waits minutes for the volume; crashed with --soak
 disks-grow: a higher quantityGB
 disks-mark: a move, or volumes with wrong properties
 disks-remove-request: a request to delete or recreate a volume
+drop-authorities: a rotation; crashed with --soak
 encryption-keep-secret: a Secret whose owner reference was removed
+evict-pod: a rotation; crashed with --soak
 extend-token: a machine that takes minutes to join
 fence-machine: a recovery; crashed with --soak
 hand-over-metadata: changed labels or annotations
@@ -57,13 +58,17 @@ move-etcd-leader: a control plane that is scaled down
 own-backup: a recovery; crashed with --soak
 own-data-secret: a data Secret without owner reference
 own-restore: a recovery; crashed with --soak
+own-rotation: a rotation, whose scenario crashes it
 own-secret: Secrets that a user created
 pool-drop-claims: a machine whose finalizer was removed
 pool-record-claims.after: a crash at a machine's effect may end the process while the pool is written
 pool-release-retained: a VM that is kept
 pool-remove-request: a request to release an entry
+publish-authorities: a rotation; crashed with --soak
 record-endpoint: the control plane provider writes it
 record-restore: a recovery; crashed with --soak
+record-revision: a rotation, whose scenario crashes it
+record-rotation: a rotation, whose scenario crashes it
 record-source: a recovery; crashed with --soak
 release-restore: a recovery; crashed with --soak
 remediation-hand-over: a MachineHealthCheck that requests restarts
@@ -75,7 +80,14 @@ remove-stale-lock: a lock whose holder was deleted
 renew-kubeconfig: an old kubeconfig
 repair-quorum: a recovery; crashed with --soak
 replace-data-secret: a data Secret that was deleted
+request-snapshot: a rotation; crashed with --soak
+rewrite-object: a rotation; crashed with --soak
+roll-workers: a rotation; crashed with --soak
+rotate-kubeconfig: a rotation; crashed with --soak
+rotate-secret: a rotation, whose scenario crashes it
 send-data: a recovery; crashed with --soak
+start-rotation: a rotation, whose scenario crashes it
+stop-api-server: a rotation; crashed with --soak
 store-contents: a recovery; crashed with --soak
 store-database: a recovery; crashed with --soak
 store-index: a recovery; crashed with --soak
@@ -95,3 +107,4 @@ vrm-reset: a guest that starts before its medium is attached
 write-backup-status: a recovery; crashed with --soak
 write-kubeadm-config: a changed version
 write-restore-status: a recovery; crashed with --soak
+write-rotation-status: a rotation, whose scenario crashes it

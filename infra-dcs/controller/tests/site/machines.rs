@@ -147,8 +147,7 @@ async fn deleted_machine_finds_its_vm_by_name_and_owner_if_the_site_lost_the_att
 async fn retained_vm_of_a_deleted_machine_is_reported() {
     let world = World::new();
     creating(&world, &[]);
-    let retain =
-        json!({"metadata": {"annotations": {cluster_api::labels::RETAIN_VM: "true"}}, "spec": {"vmUrn": "urn:vm"}});
+    let retain = json!({"metadata": {"annotations": {labels::RETAIN_VM: "true"}}, "spec": {"vmUrn": "urn:vm"}});
     world.change::<DCSMachine>("m", retain);
     world.delete_machine("m");
     world.start();

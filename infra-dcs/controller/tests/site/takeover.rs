@@ -191,7 +191,7 @@ async fn never_deletes_vm_of_another_machine() {
 #[tokio::test(start_paused = true)]
 async fn vm_that_is_kept_keeps_its_address() {
     let world = published();
-    world.change::<DCSMachine>("m-0", json!({"metadata": {"annotations": {cluster_api::labels::RETAIN_VM: "true"}}}));
+    world.change::<DCSMachine>("m-0", json!({"metadata": {"annotations": {labels::RETAIN_VM: "true"}}}));
     world.delete_machine("m-0");
     world.start();
     world.until("deleted", || world.get::<DCSMachine>("m-0").is_none().then_some(())).await;

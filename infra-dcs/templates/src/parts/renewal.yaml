@@ -1,3 +1,3 @@
 rollout:
   before:
-    certificatesExpiryDays: 30 # Machines are replaced before their certificates expire.
+    certificatesExpiryDays: 90 # Machines are replaced before their certificates expire.

@@ -37,6 +37,21 @@ fn removes_an_outdated_machine_that_never_became_a_node_first(#[case] healthy: u
 }
 
 #[test]
+fn lets_an_api_server_leave_before_its_member_is_removed() {
+    let (mut facts, ago) = (settled(3), |seconds: i64| now() - seconds.seconds());
+    deleting(&mut facts, 0);
+    let mut step = |shutdown| {
+        facts.machines[0].shutdown = shutdown;
+        next(&facts).next
+    };
+    assert!(matches!(step(Shutdown::Possible), Ok(Step::StopApiServer { leadership_transfer: Some(_), .. })));
+    assert_eq!(step(Shutdown::EndsAt(ago(-7))), Err(Wait::Leaving(Duration::from_secs(7))));
+    for shutdown in [Shutdown::Abrupt, Shutdown::EndsAt(ago(0)), Shutdown::EndsAt(ago(-3600))] {
+        assert!(matches!(step(shutdown), Ok(Step::RemovePreTerminateHook { removal: Some(_), .. })));
+    }
+}
+
+#[test]
 fn removes_machines_that_never_became_nodes_one_after_the_other() {
     let mut facts = corrected_mistake(3, 11);
     let (node, conditions) = (None, Vec::new());

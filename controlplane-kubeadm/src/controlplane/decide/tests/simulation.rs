@@ -253,6 +253,7 @@ impl World {
         }
         let next = decision.next;
         match &next {
+            Ok(Step::StopApiServer { .. }) => panic!("these API servers have no delay"),
             Ok(Step::Create { init, .. }) => {
                 assert_eq!(*init, self.hosts.is_empty());
                 assert!(self.members.iter().all(|member| !member.learner), "two join at once");

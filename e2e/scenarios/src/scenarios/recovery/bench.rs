@@ -5,7 +5,7 @@ use std::{fs, time::Instant};
 use anyhow::{Context, Result};
 use xtask::progress::Progress;
 
-use super::{lose_vms, newest_snapshot, user::User};
+use super::{User, lose_vms, newest_snapshot};
 use crate::{
     cluster::Shape,
     environment::Environment,

@@ -2,7 +2,6 @@
 
 pub mod bench;
 mod obstacles;
-mod user;
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
@@ -13,12 +12,12 @@ use tokio::process::Command;
 use xtask::progress::Progress;
 
 pub use self::obstacles::with_obstacles;
-use self::user::User;
 use super::{
     clusterctl, idle,
     mirror::Mirror,
     qemu,
     steps::{self, run_on},
+    user::User,
     workload::{self, Kubectl},
 };
 use crate::{

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 use xtask::progress::Progress;
 
-use super::{TIMEOUT, expect, newest_snapshot, user::User, write};
+use super::{TIMEOUT, User, expect, newest_snapshot, write};
 use crate::{
     cluster::Shape,
     crash_points::CrashPoint,
@@ -68,7 +68,7 @@ pub async fn with_obstacles(environment: &mut Environment, shape: &Shape, progre
 
     user.run(environment, "rm ../store/small/filler").await?;
     waits(environment, &user, "Fencing", "").await?;
-    reboot_when(environment, shape, &machine, "pgrep -x openssl").await?;
+    reboot_when(environment, shape, &machine, "true").await?;
     // kubeadm is interrupted with the only copy of the data.
     reboot_when(environment, shape, &machine, "test -e /etc/kubernetes/manifests/etcd.yaml").await?;
     waits(environment, &user, "Completed", "").await?;
@@ -170,9 +170,15 @@ async fn waits(environment: &mut Environment, user: &User<'_>, phase: &str, text
 
 /// Resets a VM as soon as a command succeeds in it.
 async fn reboot_when(environment: &Environment, shape: &Shape, vm: &str, command: &str) -> Result<()> {
-    wait::until(TIMEOUT, async || Ok(run_on(environment, shape, vm, command).await.map_err(|error| error.to_string())))
-        .await?;
-    environment.site.request(Method::POST, &format!("vms/{vm}/reboot"), &json!({})).await
+    let succeeds = async |command: &str| {
+        let run =
+            async || Ok(run_on(environment, shape, vm, command).await.map(drop).map_err(|error| error.to_string()));
+        wait::until(TIMEOUT, run).await
+    };
+    succeeds(command).await?;
+    run_on(environment, shape, vm, "touch /run/booted").await?;
+    environment.site.request(Method::POST, &format!("vms/{vm}/reset"), &json!({})).await?;
+    succeeds("test ! -e /run/booted").await
 }
 
 async fn machine_names(environment: &Environment, shape: &Shape) -> Result<Vec<String>> {

@@ -42,6 +42,9 @@ pub const REPORTED: [&str; 4] =
 /// Interval at which missing objects are checked again.
 const MISSING: Duration = Duration::from_secs(20);
 
+/// Kind of the certificates in `caBundle`, in the metric of their expiry.
+const SITE_CERTIFICATE: &str = "SiteCABundle";
+
 /// Reconciles `DCSCluster`s.
 pub struct ClusterReconciler {
     caches: Caches,
@@ -52,6 +55,7 @@ pub struct ClusterReconciler {
     clock: Arc<dyn Clock>,
     sites: Sites,
     management: Arc<ManagementCluster>,
+    metrics: Arc<manager::metrics::Metrics>,
 }
 
 /// The objects that one reconcile works on.
@@ -90,6 +94,7 @@ impl ClusterReconciler {
             clock: manager.clock(),
             sites: sites.clone(),
             management: Arc::clone(management),
+            metrics: manager.metrics(),
         }
     }
 
@@ -149,7 +154,10 @@ impl ClusterReconciler {
 
 impl Reconciler for ClusterReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
-        let Some(infra) = self.caches.infras.get(key) else { return Ok(Outcome::AwaitChange) };
+        let Some(infra) = self.caches.infras.get(key) else {
+            self.metrics.set_expiry(key, SITE_CERTIFICATE, None);
+            return Ok(Outcome::AwaitChange);
+        };
         if is_external(&infra) {
             return Ok(Outcome::AwaitChange);
         }

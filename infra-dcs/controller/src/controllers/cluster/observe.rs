@@ -7,7 +7,7 @@ use dcs_proto::MachineError;
 use kube::ResourceExt;
 use manager::{ObjectKey, ReconcileError};
 
-use super::{ClusterContext, ClusterReconciler, decide::LoginResult};
+use super::{ClusterContext, ClusterReconciler, SITE_CERTIFICATE, decide::LoginResult};
 use crate::{
     api::{DCSCluster, cluster::ControlPlaneHAMember},
     site::Site,
@@ -36,6 +36,11 @@ impl ClusterReconciler {
             Ok(site) => site,
             Err(error) => return Ok((LoginResult::InvalidCredentials(error), None)),
         };
+        let name = &context.infra.spec.credential_secret_ref.name;
+        let secret = self.secrets.get(&context.key.with_name(name)).await?;
+        let bundle = secret.as_deref().and_then(|secret| manager::secrets::value(secret, "caBundle"));
+        let ends = crypto::pki::validities(&String::from_utf8_lossy(bundle.unwrap_or_default()));
+        self.metrics.set_expiry(&context.key, SITE_CERTIFICATE, ends.into_iter().map(|(_, end)| end).min());
         let result = match site.properties().await {
             Ok(properties) => LoginResult::Accepted(properties),
             Err(error) => LoginResult::Refused { error, secret: context.infra.spec.credential_secret_ref.name.clone() },

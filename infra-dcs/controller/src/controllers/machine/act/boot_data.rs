@@ -51,7 +51,8 @@ impl MachineReconciler {
         };
         let cluster = &owner.spec.cluster_name;
         let authority = Purpose::ClusterCa.secret_name(cluster);
-        let Some(authority) = self.secrets.get(&context.key.with_name(authority.clone())).await? else {
+        // A rotation may have changed the CA a moment ago.
+        let Some(authority) = self.secrets.get_live(&context.key.with_name(authority.clone())).await? else {
             return Ok(missing(&authority));
         };
         let network = context.record.network.clone().unwrap_or_default();
@@ -155,7 +156,10 @@ fn kubelet_certificate(
         client: false,
     };
     let authority = pki::KeyPair { certificate, key: Zeroizing::new(key) };
-    let issued = pki::issue(&authority, &leaf, EncryptionAlgorithm::EcdsaP256, now)?;
+    // Nothing renews it, so it lasts as long as its CA.
+    let days = pki::expiry(&authority.certificate)?.duration_since(now).as_hours() / 24 + 1;
+    let issued =
+        pki::issue_for(days.try_into().unwrap_or(i32::MAX), &authority, &leaf, EncryptionAlgorithm::EcdsaP256, now)?;
     Ok(Some(KubeletCertificate { certificate: issued.certificate, key: issued.key }))
 }
 

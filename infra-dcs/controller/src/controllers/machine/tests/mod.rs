@@ -347,7 +347,7 @@ fn keeps_running_machine_ready_while_new_disk_is_created() {
 
 #[test]
 fn retains_vm_and_pool_entry_on_request() {
-    let annotation = [(cluster_api::labels::RETAIN_VM.to_owned(), "true".to_owned())];
+    let annotation = [(labels::RETAIN_VM.to_owned(), "true".to_owned())];
     let fixture = Fixture::running()
         .deleting()
         .but(|fixture| fixture.machine.metadata.annotations = Some(annotation.clone().into()));

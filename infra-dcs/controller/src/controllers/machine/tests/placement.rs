@@ -141,7 +141,7 @@ fn delays_deletion_until_credentials_exist(#[case] fixture: Fixture) {
 
 #[test]
 fn retains_vm_without_credentials() {
-    let annotation = [(cluster_api::labels::RETAIN_VM.to_owned(), "true".to_owned())];
+    let annotation = [(labels::RETAIN_VM.to_owned(), "true".to_owned())];
     let fixture = Fixture::running().deleting().but(|fixture| {
         fixture.machine.metadata.annotations = Some(annotation.into());
         (fixture.vm, fixture.task) = (unavailable(), unavailable());

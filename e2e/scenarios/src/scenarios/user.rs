@@ -1,4 +1,4 @@
-//! A user who runs the commands of the manual for backups and restores.
+//! A user who runs the commands of the manual for backups, restores and rotations.
 
 use std::{
     env, fs,
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 use xtask::{paths, progress::Progress, toolchain::etcd};
 
-use super::super::manual;
+use super::manual;
 use crate::{
     cluster::Shape,
     environment::{Environment, Setup},
@@ -20,7 +20,7 @@ use crate::{
     wait,
 };
 
-const PAGES: [&str; 2] = ["docs/backup.md", "docs/runbooks.md"];
+const PAGES: [&str; 3] = ["docs/backup.md", "docs/runbooks.md", "docs/credentials.md"];
 
 pub struct User<'a> {
     pub shape: Shape,

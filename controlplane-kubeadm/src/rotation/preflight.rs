@@ -1,0 +1,211 @@
+//! Refuses a rotation that would have no effect on the machines, or would break them.
+
+use std::collections::BTreeSet;
+
+use cluster_api::labels::SECRET_TYPE;
+use crypto::pki;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kubeadm::{
+    api::spec::{Arg, KubeadmConfigSpec},
+    encryption, userdata,
+};
+use operations::rotation::Credential;
+
+use super::keys;
+use crate::api::validation::has_external_etcd;
+
+/// Returns the flags and the beginnings of the names of files with which users replace a credential.
+fn replacements(credential: Credential) -> (&'static [&'static str], &'static [&'static str]) {
+    match credential {
+        Credential::ClusterCA => (
+            &[
+                "client-ca-file",
+                "tls-cert-file",
+                "kubelet-client-certificate",
+                "kubelet-certificate-authority",
+                "root-ca-file",
+            ],
+            &["ca.", "apiserver.", "apiserver-kubelet-client."],
+        ),
+        Credential::EtcdCA => (
+            &["etcd-cafile", "etcd-certfile", "cert-file", "trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file"],
+            &["etcd/", "apiserver-etcd-client."],
+        ),
+        Credential::FrontProxyCA => (&["requestheader-client-ca-file", "proxy-client-cert-file"], &["front-proxy-"]),
+        Credential::ServiceAccountKey => (
+            &["service-account-key-file", "service-account-signing-key-file", "service-account-private-key-file"],
+            &["sa."],
+        ),
+        Credential::EncryptionKey => (&[], &[]),
+    }
+}
+
+/// Returns the flags of all components of the control plane.
+pub fn flags(spec: &KubeadmConfigSpec) -> impl Iterator<Item = &Arg> {
+    spec.cluster_configuration.iter().flat_map(|cluster| {
+        let server = cluster.api_server.iter().flat_map(|it| &it.extra_args);
+        let manager = cluster.controller_manager.iter().flat_map(|it| &it.extra_args);
+        server.chain(manager).chain(cluster.etcd.iter().flat_map(|it| &it.local).flat_map(|it| &it.extra_args))
+    })
+}
+
+/// Checks the spec of the control plane.
+pub fn of_spec(credential: Credential, spec: &KubeadmConfigSpec) -> Result<(), String> {
+    let refuse = |cause: &str| Err(format!("{credential} cannot be rotated, because {cause}"));
+    let cluster = spec.cluster_configuration.clone().unwrap_or_default();
+    let (folder, (names, files)) = (format!("{}/", userdata::certificates_dir(&cluster)), replacements(credential));
+    let is_own =
+        |path: &str| path.strip_prefix(&folder).is_some_and(|name| files.iter().any(|it| name.starts_with(it)));
+    let is_signer = |flag: &Arg| {
+        credential == Credential::ClusterCA && flag.name.starts_with("cluster-signing-") && flag.name.ends_with("-file")
+    };
+    if let Some(flag) = flags(spec).find(|it| names.contains(&&*it.name) && !is_own(&it.value) || is_signer(it)) {
+        return refuse(&format!("the flag {} of the control plane replaces it: remove the flag", flag.name));
+    }
+    if let Some(file) = spec.files.iter().find(|file| is_own(&file.path)) {
+        return refuse(&format!("the file {} of the control plane replaces it: remove the file", file.path));
+    }
+    let discovery = spec.join_configuration.as_ref().and_then(|join| join.discovery.as_ref());
+    let has_pins = discovery
+        .is_some_and(|it| it.file.is_some() || it.bootstrap_token.iter().any(|it| !it.ca_cert_hashes.is_empty()));
+    match credential {
+        Credential::EtcdCA | Credential::EncryptionKey if has_external_etcd(spec) => {
+            refuse("etcd is external: leave it out")
+        }
+        Credential::EncryptionKey
+            if !flags(spec).any(|it| it.name == encryption::FLAG && it.value == encryption::PATH) =>
+        {
+            refuse(&format!("the API server does not read {}: leave it out", encryption::PATH))
+        }
+        Credential::EncryptionKey if spec.files.iter().any(|file| file.path == encryption::PATH) => refuse(&format!(
+            "it is in the files of the control plane: move the content to the key {} of Secret CLUSTER-{}, and remove the file",
+            encryption::KEY,
+            encryption::SUFFIX
+        )),
+        Credential::ClusterCA if has_pins => {
+            refuse("joinConfiguration.discovery has a file or caCertHashes: remove them")
+        }
+        Credential::ClusterCA if cluster.feature_gates.get("ControlPlaneKubeletLocalMode") == Some(&false) => {
+            refuse("the feature gate ControlPlaneKubeletLocalMode is false: remove it")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks the Secret of a credential, and returns its value.
+pub fn of_secret(
+    credential: Credential,
+    name: &str,
+    secret: Option<&Secret>,
+    now: Timestamp,
+) -> Result<pki::KeyPair, String> {
+    let refuse = |cause: &str| Err(format!("{credential} cannot be rotated, because Secret {name} {cause}"));
+    let Some(secret) = secret else { return refuse("does not exist: leave it out, or restore the Secret") };
+    let pair = keys::read(credential, secret);
+    if credential == Credential::EncryptionKey {
+        return match keys::encrypted_resources(&pair) {
+            Some(_) => Ok(pair),
+            None => refuse("must have one entry for secrets or configmaps, with aescbc and at most identity after it"),
+        };
+    }
+    if secret.type_.as_deref() != Some(SECRET_TYPE) {
+        return refuse(&format!("is your own: leave it out, or create it again with the type {SECRET_TYPE}"));
+    }
+    if pki::algorithm_of(&pair.key).is_err() {
+        return refuse("has no valid tls.key, as with an external CA: leave it out");
+    }
+    if pki::split(&pair.certificate).len() != 1 {
+        return refuse("has a chain or a bundle: leave it out, or restore the Secret of an earlier rotation");
+    }
+    if pki::validities(&pair.certificate).iter().any(|(_, end)| *end < now) {
+        return refuse("has expired: create a new cluster");
+    }
+    Ok(pair)
+}
+
+/// Checks what else a rotation must replace. `unknown` are Machines whose boot data would not follow it.
+pub fn of_cluster(
+    credentials: &BTreeSet<Credential>,
+    kubeconfig: Option<&Secret>,
+    unknown: &[String],
+    pools: &[String],
+) -> Result<(), String> {
+    let replaces_workers = operations::rotation::Stage::ALL.iter().any(|stage| stage.replaces_workers(credentials));
+    if credentials.contains(&Credential::ClusterCA)
+        && kubeconfig.is_none_or(|it| it.type_.as_deref() != Some(SECRET_TYPE))
+    {
+        return Err(
+            "The Secret with the kubeconfig is your own: delete it, so that the provider generates one".to_owned()
+        );
+    }
+    match (unknown.first(), pools.first()) {
+        (Some(name), _) if replaces_workers => {
+            Err(format!("Machine {name} has no KubeadmConfig with discovery by token: replace it by one that has"))
+        }
+        (_, Some(name)) if replaces_workers => {
+            Err(format!("The machines of MachinePool {name} cannot be replaced: use a MachineDeployment"))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Credential::{ClusterCA, EncryptionKey, EtcdCA, FrontProxyCA, ServiceAccountKey};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn names_what_replaces_a_credential() {
+        let flag = |name: &str, value: &str| json!({"clusterConfiguration": {"apiServer": {"extraArgs": [{"name": name, "value": value}]}}});
+        let check = |credential, spec: &Value| of_spec(credential, &serde_json::from_value(spec.clone()).unwrap());
+        let mut inline = flag(encryption::FLAG, encryption::PATH);
+        assert_eq!(check(EncryptionKey, &inline), Ok(()));
+        assert_eq!(check(ClusterCA, &flag("kubelet-certificate-authority", "/etc/kubernetes/pki/ca.crt")), Ok(()));
+        inline["files"] = json!([{"path": encryption::PATH}]);
+        let external =
+            json!({"external": {"endpoints": ["https://e"], "caFile": "/a", "certFile": "/b", "keyFile": "/c"}});
+        for (credential, spec, cause) in [
+            (ClusterCA, flag("client-ca-file", "/own.crt"), "flag client-ca-file"),
+            (ClusterCA, flag("cluster-signing-cert-file", "/etc/kubernetes/pki/ca.crt"), "flag cluster-signing"),
+            (
+                ClusterCA,
+                json!({"joinConfiguration": {"discovery": {"bootstrapToken": {"caCertHashes": ["a"]}}}}),
+                "caCertHashes",
+            ),
+            (
+                ServiceAccountKey,
+                json!({"files": [{"path": "/etc/kubernetes/pki/sa.key"}]}),
+                "file /etc/kubernetes/pki/sa.key",
+            ),
+            (EtcdCA, json!({"clusterConfiguration": {"etcd": external}}), "external"),
+            (EncryptionKey, json!({}), "does not read"),
+            (EncryptionKey, inline, "move the content"),
+        ] {
+            assert!(check(credential, &spec).unwrap_err().contains(cause), "{cause}");
+            assert_eq!(check(FrontProxyCA, &spec), Ok(()));
+        }
+    }
+
+    #[test]
+    fn refuses_authorities_that_it_cannot_replace() {
+        let now = Timestamp::now();
+        let pair = pki::generate_ca("a", pki::EncryptionAlgorithm::EcdsaP256, 1, now).unwrap();
+        let check = |type_: &str, certificate: &str, key: &str, now| {
+            let mut secret = Secret { type_: Some(type_.to_owned()), ..Secret::default() };
+            keys::write(
+                EtcdCA,
+                &mut secret,
+                &pki::KeyPair { certificate: certificate.into(), key: key.to_owned().into() },
+            );
+            of_secret(EtcdCA, "s", Some(&secret), now).err().unwrap_or_default()
+        };
+        assert_eq!(check(SECRET_TYPE, &pair.certificate, &pair.key, now), "");
+        assert!(check("Opaque", &pair.certificate, &pair.key, now).contains("your own"));
+        assert!(check(SECRET_TYPE, &pair.certificate, "", now).contains("external CA"));
+        assert!(check(SECRET_TYPE, &pair.certificate.repeat(2), &pair.key, now).contains("chain"));
+        assert!(check(SECRET_TYPE, &pair.certificate, &pair.key, Timestamp::MAX).contains("expired"));
+    }
+}

@@ -1,0 +1,242 @@
+//! Runs the decisions against a model of a cluster, in which 0 is the original credential and 1 the generated one. After
+//! each event, all parties must accept each other. The decisions have no memory, so each one is also the first after a
+//! crash or a move.
+
+use jiff::{SignedDuration, Timestamp};
+use operations::rotation::{Credential, CredentialRotationSpec, Stage, Step, reason};
+
+use super::{
+    decide::{Action, Facts, MachineFact, Secrets, next},
+    record::Record,
+};
+
+/// What a party trusts. It presents the first.
+type Bundle = Vec<u8>;
+
+#[derive(Clone, Debug)]
+struct Machine {
+    is_control_plane: bool,
+    revision: i64,
+    trusts: Bundle,
+    presents: u8,
+}
+
+#[derive(Clone, Debug)]
+struct World {
+    spec: CredentialRotationSpec,
+    record: Option<Record>,
+    now: Timestamp,
+    secrets: (i64, Bundle),
+    kubeconfig: Bundle,
+    cluster_info: Bundle,
+    machines: Vec<Machine>,
+    /// The keys that values in etcd need.
+    values: Bundle,
+    /// A step that has no effect.
+    skipped: Option<(Stage, Step)>,
+    replaced: [usize; 2],
+}
+
+fn bundle(record: &Record, stage: Option<Stage>) -> Bundle {
+    let (old, new) = (u8::from(record.aborted), u8::from(!record.aborted));
+    match stage {
+        None => vec![old],
+        Some(Stage::Trust) => vec![old, new],
+        Some(Stage::Switch) => vec![new, old],
+        Some(Stage::Drop) => vec![new],
+    }
+}
+
+impl World {
+    fn new(target: Stage) -> Self {
+        let machine = |is_control_plane| Machine { is_control_plane, revision: 0, trusts: vec![0], presents: 0 };
+        Self {
+            spec: CredentialRotationSpec { serial: 1, credentials: Credential::ALL.into(), target, abort: None },
+            record: None,
+            now: Timestamp::UNIX_EPOCH,
+            secrets: (0, vec![0]),
+            kubeconfig: vec![0],
+            cluster_info: vec![0],
+            machines: [true, true, true, false, false].map(machine).into(),
+            values: vec![0],
+            skipped: None,
+            replaced: [0; 2],
+        }
+    }
+
+    fn facts(&self) -> Facts {
+        let fact = |(index, machine): (usize, &Machine)| MachineFact {
+            name: index.to_string(),
+            is_control_plane: machine.is_control_plane,
+            revision: Some(machine.revision),
+            has_joined: true,
+        };
+        let is_outdated = self.record.as_ref().is_some_and(|record| record.revision != self.secrets.0);
+        Facts {
+            now: self.now,
+            spec: self.spec.clone(),
+            record: self.record.clone(),
+            secrets: if is_outdated { Secrets::Outdated } else { Secrets::Current },
+            machines: self.machines.iter().enumerate().map(fact).collect(),
+            is_settled: true,
+            restoring: None,
+            restored: None,
+        }
+    }
+
+    fn replace(&mut self, index: usize) {
+        let (machine, (revision, secrets)) = (&mut self.machines[index], &self.secrets);
+        let trusts = if machine.is_control_plane { secrets } else { &self.cluster_info };
+        (machine.revision, machine.trusts, machine.presents) = (*revision, trusts.clone(), secrets[0]);
+        self.values.extend(machine.is_control_plane.then_some(secrets[0]));
+        self.replaced[usize::from(!machine.is_control_plane)] += 1;
+    }
+
+    /// Takes one action. Returns the reason if the rotation rests.
+    fn step(&mut self) -> Option<&'static str> {
+        self.now += SignedDuration::from_secs(1);
+        let (facts, current) = (self.facts(), self.record.clone());
+        let is_skipped = current.as_ref().is_some_and(|record| self.skipped == Some((record.stage, record.step)));
+        match (next(&facts), current) {
+            (Action::Wait((reason, _)), _) if reason != reason::IN_PROGRESS => return Some(reason),
+            (Action::Start, _) | (_, None) => self.record = Some(Record::new(&self.spec, self.secrets.0, self.now)),
+            (Action::Record(record), _) => self.record = Some(*record),
+            (Action::WriteSecrets, Some(record)) => self.secrets = (record.revision, bundle(&record, record.written())),
+            (Action::Wait(_) | Action::ReplaceWorkers(_), Some(record)) => {
+                let required = |it: &Machine| {
+                    if it.is_control_plane { record.control_plane_revision } else { record.worker_revision }
+                };
+                let index = self.machines.iter().position(|it| it.revision < required(it)).unwrap();
+                if is_skipped { self.machines[index].revision = record.revision } else { self.replace(index) }
+            }
+            (Action::Perform, Some(record)) => {
+                match (record.stage, record.step) {
+                    _ if is_skipped => {}
+                    (stage, Step::Publish) => {
+                        self.kubeconfig = bundle(&record, Some(stage.max(Stage::Switch)));
+                        self.cluster_info =
+                            bundle(&record, Some(if stage == Stage::Trust { stage } else { Stage::Drop }));
+                    }
+                    (Stage::Switch, Step::CleanUp) => self.values = vec![self.secrets.1[0]],
+                    _ => {}
+                }
+                self.record = Some(facts.advanced(&record));
+            }
+        }
+        None
+    }
+
+    fn is_sound(&self) -> bool {
+        let servers = || self.machines.iter().filter(|machine| machine.is_control_plane);
+        let others = self.machines.iter().map(|machine| (&machine.trusts, machine.presents));
+        let mut parties =
+            others.chain([(&self.kubeconfig, self.kubeconfig[0]), (&self.cluster_info, self.secrets.1[0])]);
+        parties.all(|(trusts, presents)| {
+            servers().all(|it| it.trusts.contains(&presents) && trusts.contains(&it.presents))
+        }) && servers().all(|server| self.values.iter().all(|key| server.trusts.contains(key)))
+    }
+
+    /// Returns the reason with which the rotation rests; `None` if a party refuses another on the way. Before each action,
+    /// any Machine may be remediated.
+    fn run(&mut self) -> Option<&'static str> {
+        for _ in 0..200 {
+            for index in 0..self.machines.len() {
+                let mut remediated = self.clone();
+                remediated.replace(index);
+                remediated.is_sound().then_some(())?;
+            }
+            let rest = self.step();
+            if rest.is_some() || !self.is_sound() {
+                return rest;
+            }
+        }
+        panic!("the rotation does not end: {self:?}")
+    }
+
+    fn has_only(&self, generation: u8) -> bool {
+        let machines = self.machines.iter().map(|machine| &machine.trusts);
+        machines.chain([&self.secrets.1, &self.kubeconfig, &self.cluster_info]).all(|trusts| *trusts == [generation])
+    }
+
+    fn position(&self) -> (Stage, Step) {
+        self.record.as_ref().map(|record| (record.stage, record.step)).unwrap()
+    }
+}
+
+#[test]
+fn replaces_the_control_plane_three_times_and_the_workers_twice() {
+    let mut world = World::new(Stage::Drop);
+    assert_eq!(world.run(), Some(reason::COMPLETED));
+    assert!(world.has_only(1) && world.replaced == [9, 4], "{world:?}");
+
+    let mut world = World::new(Stage::Drop);
+    world.spec.credentials = [Credential::EtcdCA].into();
+    while world.step().is_none() {}
+    assert_eq!(world.replaced, [9, 0]);
+}
+
+#[test]
+fn needs_each_step() {
+    let replaced = [Step::ReplaceControlPlane, Step::Publish, Step::ReplaceWorkers];
+    let steps = [Stage::Trust, Stage::Switch].into_iter().flat_map(|stage| replaced.map(|step| (stage, step)));
+    for skipped in steps.chain([(Stage::Switch, Step::CleanUp), (Stage::Drop, Step::ReplaceControlPlane)]) {
+        let mut world = World { skipped: Some(skipped), ..World::new(Stage::Drop) };
+        assert!(world.run().is_none() || !world.has_only(1), "{skipped:?}");
+    }
+}
+
+#[test]
+fn returns_to_the_original_after_an_abort_at_any_moment() {
+    for target in Stage::ALL {
+        let mut world = World::new(target);
+        while world.step().is_none() && world.position().1 != Step::Done {
+            let mut aborted = world.clone();
+            (aborted.spec.abort, aborted.spec.target) = (Some(true), Stage::Drop);
+            while aborted.record.as_ref().is_some_and(|record| !record.aborted) {
+                aborted.step();
+            }
+            // Taking the abort back has no effect.
+            aborted.spec.abort = None;
+            assert!(aborted.run() == Some(reason::ABORTED) && aborted.has_only(0), "{world:?}\n{aborted:?}");
+        }
+    }
+}
+
+#[test]
+fn never_passes_the_target_and_starts_only_with_a_higher_serial() {
+    let mut world = World::new(Stage::Trust);
+    for stage in [Stage::Trust, Stage::Switch] {
+        world.spec.target = stage;
+        assert_eq!((world.run(), world.position()), (Some(reason::TARGET_REACHED), (stage, Step::Wait)));
+    }
+    world.spec.target = Stage::Drop;
+    while world.position().1 != Step::TakeSnapshot {
+        world.step();
+    }
+    world.spec.target = Stage::Trust;
+    assert_eq!((world.run(), world.position()), (Some(reason::TARGET_REACHED), (Stage::Switch, Step::Wait)));
+    (world.spec.target, world.spec.serial) = (Stage::Drop, 2);
+    assert_eq!(world.run(), Some(reason::BLOCKED));
+    world.spec.serial = 1;
+    assert_eq!((world.run(), world.step()), (Some(reason::COMPLETED), Some(reason::COMPLETED)));
+    world.spec.serial = 2;
+    assert_eq!(next(&world.facts()), Action::Start);
+    assert!(matches!(next(&Facts { is_settled: false, ..world.facts() }), Action::Wait((reason::BLOCKED, _))));
+}
+
+#[test]
+fn holds_for_edited_secrets_unaware_providers_and_restores() {
+    let mut world = World::new(Stage::Switch);
+    world.run();
+    let reason_of = |facts: &Facts| if let Action::Wait((reason, _)) = next(facts) { reason } else { "" };
+    assert_eq!(reason_of(&Facts { secrets: Secrets::Edited("s".into()), ..world.facts() }), reason::CREDENTIALS_WRONG);
+    assert_eq!(reason_of(&Facts { restoring: Some("r".into()), ..world.facts() }), reason::IN_PROGRESS);
+    let mut facts = world.facts();
+    (facts.machines[0].name, facts.machines[0].revision) = ("new".into(), Some(0));
+    assert_eq!(reason_of(&facts), reason::CREDENTIALS_WRONG);
+
+    let restored = Facts { restored: Some(world.now), ..world.facts() };
+    let Action::Record(repeated) = next(&restored) else { panic!() };
+    assert_eq!((repeated.stage, repeated.step), (Stage::Switch, Step::ReplaceControlPlane));
+    assert_ne!(next(&Facts { record: Some(*repeated.clone()), ..restored }), Action::Record(repeated));
+}
