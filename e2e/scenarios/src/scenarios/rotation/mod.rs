@@ -34,7 +34,7 @@ pub async fn of_etcd_authority(environment: &mut Environment, shape: &Shape, pro
     let output = user.run(environment, &format!("! kubectl basalt rotate {name} --credentials all")).await?;
     ensure!(output.contains("EncryptionKey cannot be rotated") && output.contains("Nothing was changed"), "{output}");
     let save = |file: &str| {
-        format!("kubectl get secret {name}-etcd --output jsonpath='{{.data}}' | sed 's/.*/{{data: &}}/' > {file}")
+        format!("kubectl get secret {name}-etcd --output jsonpath='{{.data}}' | sed 's/.*/data: &/' > {file}")
     };
     user.run(environment, &save("before")).await?;
 
@@ -67,8 +67,7 @@ pub async fn of_etcd_authority(environment: &mut Environment, shape: &Shape, pro
     steps::delete(environment, shape, progress).await
 }
 
-/// A cluster is moved while its control plane is replaced in Switch. The rotation is aborted there, and upstream's providers
-/// then replace no Machine.
+/// A cluster is moved after Trust, and its rotation is aborted after Switch. Upstream's providers then replace no Machine.
 pub async fn moved_and_aborted(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
     let mut target = environment.start_another("rotated", Managers::Basalt, progress).await?;
@@ -79,19 +78,14 @@ pub async fn moved_and_aborted(environment: &mut Environment, shape: &Shape, pro
         let original = user.run(environment, &digest).await?;
         let begin = format!(
             "kubectl basalt rotate {name} --credentials EtcdCA --until Trust
-             kubectl patch credentialrotation {name} --type merge --patch '{{spec: {{target: Switch}}}}'
-             kubectl wait credentialrotation/{name} --timeout 2m --for jsonpath={{.status.stage}}=Switch
-             for _ in $(seq 60); do
-                 ! clusterctl move --config ../releases/clusterctl.yaml --to-kubeconfig {} || exit 0
-                 sleep 2
-             done
-             exit 1",
+             clusterctl move --config ../releases/clusterctl.yaml --to-kubeconfig {}",
             kubeconfig.display()
         );
         user.run(environment, &begin).await?;
         let mut user = User::new(&target, shape, progress)?;
         let wait = format!("kubectl wait credentialrotation/{name} --timeout 5m --for condition=Ready");
-        user.run(&mut target, &format!("{wait}\nkubectl basalt rotate {name} --abort")).await?;
+        let rotate = format!("kubectl basalt rotate {name}");
+        user.run(&mut target, &format!("{wait}\n{rotate} --until Switch\n{rotate} --abort")).await?;
         ensure!(user.run(&mut target, &digest).await? == original, "the CA is not the original");
         steps::available(&mut target, shape, progress).await?;
         let before = steps::machines(&target, shape).await?;
@@ -177,6 +171,7 @@ pub async fn of_everything(environment: &mut Environment, shape: &Shape, progres
         shape.name
     );
     user.run(environment, &save).await?;
+    readers_succeed(&Kubectl::new(environment, shape).await?).await?;
     let effects = EFFECTS.iter().copied().chain(["record-revision", "stop-api-server"]);
     environment.crash_points.arm(&CrashPoint::of(effects).collect::<Vec<_>>())?;
 
@@ -202,7 +197,8 @@ pub async fn of_everything(environment: &mut Environment, shape: &Shape, progres
 /// start. They report a refusal in a `ConfigMap`, with current credentials.
 fn workloads() -> String {
     let script = r#"mount=/var/run/secrets/kubernetes.io/serviceaccount
-        cp $mount/ca.crt /tmp/ca.crt && token=$(cat $mount/token)
+        cat $mount/ca.crt > /tmp/ca.crt
+        token=$(cat $mount/token)
         url=https://$KUBERNETES_SERVICE_HOST/api/v1/namespaces/default/configmaps
         trap exit TERM
         while sleep 1; do
@@ -232,17 +228,21 @@ fn workloads() -> String {
     ])
 }
 
-async fn check_workloads(environment: &Environment, shape: &Shape) -> Result<()> {
-    let kubectl = Kubectl::new(environment, shape).await?;
-    let maps = kubectl.run(&["get", "configmaps", "--output=name"], None).await?;
-    ensure!(!maps.contains("refused-"), "a pod was refused:\n{maps}");
+async fn readers_succeed(kubectl: &Kubectl<'_>) -> Result<()> {
     // The pod of a deleted Node remains for a moment.
     wait::until(Duration::from_secs(120), async || {
         let logs = kubectl.run(&["logs", "--selector=app=reader", "--tail=1"], None).await;
         let have_succeeded = logs.as_ref().is_ok_and(|logs| logs.lines().eq(["200/0"; 2]));
         Ok(wait::met(have_succeeded, || format!("the last calls of the pods: {logs:?}")))
     })
-    .await?;
+    .await
+}
+
+async fn check_workloads(environment: &Environment, shape: &Shape) -> Result<()> {
+    let kubectl = Kubectl::new(environment, shape).await?;
+    let maps = kubectl.run(&["get", "configmaps", "--output=name"], None).await?;
+    ensure!(!maps.contains("refused-"), "a pod was refused:\n{maps}");
+    readers_succeed(&kubectl).await?;
     let value = kubectl.run(&["get", "secret", "kept", "--output=jsonpath={.data.value}"], None).await?;
     let stored = kubectl.etcdctl("get /registry/secrets/default/kept --print-value-only").await?;
     ensure!(
