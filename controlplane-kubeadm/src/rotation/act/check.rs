@@ -89,7 +89,8 @@ impl RotationReconciler {
             );
             return Ok(Some(waiting(message)));
         }
-        *evidence = found;
+        let back = |line: String| line.replace(" old ", " generated ").replace(" new ", " original ");
+        *evidence = if state.record.aborted { found.into_iter().map(back).collect() } else { found };
         Ok(None)
     }
 

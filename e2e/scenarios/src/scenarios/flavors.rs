@@ -229,7 +229,7 @@ async fn check_flannel(environment: &Environment, shape: &Shape, network: &str, 
 /// Checks the settings whose effect needs real nodes, or a year.
 async fn check_control_plane(environment: &Environment, shape: &Shape, verifies_kubelets: bool) -> Result<()> {
     let spec = spec(environment, shape, CONTROL_PLANE).await?;
-    ensure!(spec["rollout"]["before"]["certificatesExpiryDays"] == 30, "{} renews no certificates", shape.name);
+    ensure!(spec["rollout"]["before"]["certificatesExpiryDays"] == 90, "{} renews no certificates", shape.name);
     let get = ["get", "pods", "--namespace=kube-system", "--selector=component=kube-apiserver", "--output=yaml"];
     let pods = Kubectl::new(environment, shape).await?.run(&get, None).await?;
     let flags = ["--encryption-provider-config=", "--kubelet-certificate-authority="].map(|flag| pods.contains(flag));
