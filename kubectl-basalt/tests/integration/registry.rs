@@ -14,7 +14,6 @@ const SOURCES: &[(&str, &[&str])] = &[
     ("backup/src/controllers/snapshots.rs", &["EtcdBackup"]),
     ("bootstrap-kubeadm/src/config", &["KubeadmConfig"]),
     ("common/cluster-api/src/paused.rs", &["*"]),
-    ("common/operations/src/rotation.rs", &["CredentialRotation"]),
     ("controlplane-kubeadm/src/controlplane", &["KubeadmControlPlane", "Machine"]),
     ("controlplane-kubeadm/src/api/names.rs", &["KubeadmControlPlane", "Machine"]),
     ("infra-dcs/controller/src/api/condition_types.rs", &["DCSCluster", "DCSMachine"]),

@@ -48,6 +48,9 @@ async fn move_and_return(
     doctor::check_site(environment, &own).await?;
     steps::delete(environment, other, progress).await?;
 
+    // clusterctl needs each provider in the target of a move.
+    process::output(&mut environment.clusterctl.command(&environment.management, &["delete", "--addon=backup"]), None)
+        .await?;
     // A cluster cannot delete itself.
     move_to(environment, first, &own, progress).await?;
     invariants::hold(environment, &own).await?;
