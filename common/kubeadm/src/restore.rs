@@ -82,7 +82,20 @@ mod tests {
         let receive = r"bash /etc/kubeadm-receive-etcd.sh '/run/kubeadm/kubeadm.yaml' '/etc/kubernetes/pki' '/mnt/it'\''s' 'restore-1' 2379 || exit 1";
         assert_eq!(spec.pre_kubeadm_commands, ["mount -a", receive]);
         let node = spec.init_configuration.unwrap().node_registration.unwrap();
-        assert_eq!(node.ignore_preflight_errors[..2], ["DirAvailable--mnt-it's", "Port-6443"]);
+        let ignored = [
+            "DirAvailable--mnt-it's",
+            "Port-6443",
+            "Port-2379",
+            "Port-2380",
+            "Port-10250",
+            "Port-10257",
+            "Port-10259",
+            "FileAvailable--etc-kubernetes-manifests-etcd.yaml",
+            "FileAvailable--etc-kubernetes-manifests-kube-apiserver.yaml",
+            "FileAvailable--etc-kubernetes-manifests-kube-controller-manager.yaml",
+            "FileAvailable--etc-kubernetes-manifests-kube-scheduler.yaml",
+        ];
+        assert_eq!(node.ignore_preflight_errors, ignored);
         assert!(!["{{", "{%", "{#"].iter().any(|jinja| RECEIVER.contains(jinja)));
     }
 }
