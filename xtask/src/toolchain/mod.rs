@@ -8,9 +8,10 @@
 pub mod etcd;
 
 use std::{
-    env, fs, iter,
+    env, fs, iter, panic,
     path::{Path, PathBuf},
     process::Command,
+    thread,
 };
 
 use anyhow::{Context, Result, bail};
@@ -164,8 +165,13 @@ const FLUX: Module = Module {
 /// Binaries of a management cluster.
 const MANAGEMENT: &[&str] =
     &["etcd", "kubectl", "kube-apiserver", "kube-controller-manager", "capi-manager", "clusterctl"];
+/// Binaries whose builds compile most of the libraries that the others use.
+const WITH_LIBRARIES: &[&str] = &["etcd", "kubectl", "kube-apiserver"];
 /// Prefix of the binaries of upstream's kubeadm providers.
 const UPSTREAM: &str = "capi-kubeadm-";
+
+/// The module, name and Go package of a binary.
+type Binary = (&'static Module, &'static str, &'static str);
 
 /// The binaries that a command needs in addition to those of a management cluster.
 #[derive(Clone, Copy, Default)]
@@ -180,7 +186,7 @@ impl Needs {
     /// Needs of sandbox and QEMU guests.
     pub const NODES: Self = Self { nodes: true, upstream: false };
 
-    fn binaries(self) -> impl Iterator<Item = (&'static Module, &'static str, &'static str)> {
+    fn binaries(self) -> impl Iterator<Item = Binary> {
         let all =
             MODULES.iter().flat_map(|module| module.binaries.iter().map(move |&(name, path)| (module, name, path)));
         all.filter(
@@ -294,6 +300,10 @@ impl Module {
             .args(profile.go_flags())
             .args(["-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
             .arg(&part);
+        // Packages alone keep a few cores busy, and threads within a compiler would cost a tenth more CPU time.
+        if thread::available_parallelism().is_ok_and(|cores| cores.get() <= 4) {
+            build.args(["-toolexec", "env GOMAXPROCS=1"]);
+        }
         build.arg(if self.omits.is_empty() { package.into() } else { self.write_main(into)? });
         command::run(&mut build, &stage).with_context(|| format!("building {binary} from {}", self.folder))?;
         fs::rename(&part, into.join(binary))?;
@@ -368,12 +378,23 @@ pub fn ensure(assets: Option<&Path>, needs: Needs, build: Build, progress: &Prog
     {
         bail!("{} does not contain kube-apiserver; unset {USER_ASSETS} or name another directory", dir.display());
     }
-    let mut chosen = Vec::new();
-    for (module, binary, package) in needs.binaries() {
-        let users = assets.as_ref().map(|dir| dir.join(binary)).filter(|path| path.is_file());
-        chosen.push((binary, users.map_or_else(|| module.cached(binary, package, build, progress), Ok)?));
-    }
-    link(&chosen)
+    let provide = |binaries: &[Binary]| -> Result<Vec<_>> {
+        let provided = binaries.iter().map(|&(module, binary, package)| {
+            let users = assets.as_ref().map(|dir| dir.join(binary)).filter(|path| path.is_file());
+            Ok((binary, users.map_or_else(|| module.cached(binary, package, build, progress), Ok)?))
+        });
+        provided.collect()
+    };
+    // A build starts and ends on one core. Two of them fill these gaps, but would both compile what they share.
+    let (first, rest): (Vec<_>, Vec<_>) = needs.binaries().partition(|(_, name, _)| WITH_LIBRARIES.contains(name));
+    let (kubernetes, others): (Vec<_>, Vec<_>) =
+        rest.iter().partition(|(module, ..)| module.folder == KUBERNETES.folder);
+    let first = provide(&first)?;
+    let (kubernetes, others) = thread::scope(|scope| {
+        let others = scope.spawn(|| provide(&others));
+        (provide(&kubernetes), others.join().unwrap_or_else(|cause| panic::resume_unwind(cause)))
+    });
+    link(&[first, kubernetes?, others?].concat())
 }
 
 /// Creates a directory with symbolic links. Its name depends on their targets, so that concurrent runs with other
