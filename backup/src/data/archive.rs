@@ -4,7 +4,10 @@
 use std::{
     fs::File,
     io::{self, BufReader, BufWriter, Read, Write},
+    panic,
     path::Path,
+    sync::mpsc,
+    thread,
 };
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
@@ -16,6 +19,8 @@ use crate::{
 };
 
 const BUFFER: usize = 256 << 10;
+/// Chunks that wait for their compression. etcd sends 32 KiB in each.
+const QUEUE: usize = 128;
 /// The lowest level of zlib-rs that compresses as well as `gzip -1`.
 const LEVEL: Compression = Compression::new(2);
 
@@ -48,12 +53,23 @@ pub fn seal(mut next_chunk: impl FnMut() -> Result<Option<Vec<u8>>>, key: &Key, 
     let file = BufWriter::with_capacity(BUFFER, File::create(to).map_err(Problem::of_scratch)?);
     let mut writer = GzEncoder::new(key.encrypt(file).map_err(Problem::of_scratch)?, LEVEL);
     let mut checksum = Checksum::new();
-    while let Some(chunk) = next_chunk()? {
-        checksum.update(&chunk);
-        writer.write_all(&chunk).map_err(Problem::of_scratch)?;
-    }
-    let finish = || -> io::Result<()> { writer.finish()?.finish()?.flush() };
-    finish().map_err(Problem::of_scratch)?;
+    // Compression is the slowest step, so it never waits for the member.
+    let (sender, chunks) = mpsc::sync_channel::<Vec<u8>>(QUEUE);
+    thread::scope(|scope| {
+        let compression = scope.spawn(move || -> io::Result<()> {
+            chunks.iter().try_for_each(|chunk| writer.write_all(&chunk))?;
+            writer.finish()?.finish()?.flush()
+        });
+        let sender = sender;
+        while let Some(chunk) = next_chunk()? {
+            checksum.update(&chunk);
+            if sender.send(chunk).is_err() {
+                break;
+            }
+        }
+        drop(sender);
+        compression.join().unwrap_or_else(|cause| panic::resume_unwind(cause)).map_err(Problem::of_scratch)
+    })?;
     checksum.finish().ok_or_else(|| Reason::SnapshotFailed.because("The snapshot does not match its checksum"))
 }
 
