@@ -110,6 +110,11 @@
     InternalError: *log
 
 DCSCluster:
+  CertificatesExpiring:
+    Expiring:
+      waits: user
+      cause: A certificate by which the site is verified expires soon.
+      cure: Add its successor to caBundle before the site uses it, and remove the old one afterwards.
   CredentialsValid:
     Accepted: The site accepts the login.
     CredentialsMissing: &credentials-missing
@@ -921,8 +926,20 @@ Cluster:
     ObjectDeleted: *object-missing
   ControlPlaneAvailable:
     Available: The control plane can be used.
-    "*": {waits: others, cause: The control plane object reports this reason.}
-    NotAvailable: {waits: others, cause: The control plane object is not available.}
+    "*":
+      waits: others
+      cause: The control plane object reports this reason.
+      messages:
+        members are lost: &lost-quorum
+          waits: user
+          cause: etcd has lost its quorum, because too few control plane VMs run.
+          cure: >-
+            Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER --repair`, or with `--snapshot
+            latest` if none is left. Do not delete Machines.
+    NotAvailable:
+      waits: others
+      cause: The control plane object is not available.
+      messages: {members are lost: *lost-quorum}
     ObjectDoesNotExist: *object-missing
     ObjectDeleted: *object-missing
   ControlPlaneInitialized:
@@ -936,12 +953,7 @@ Cluster:
       cause: Core Cluster API cannot reach the API server of the workload cluster.
       cure: Check the control plane VMs, the load balancer, and the route to the endpoint.
       messages:
-        members are lost:
-          waits: user
-          cause: etcd has lost its quorum, because too few control plane VMs run.
-          cure: >-
-            Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER --repair`, or with `--snapshot
-            latest` if none is left. Do not delete Machines.
+        members are lost: *lost-quorum
         not established yet: {waits: time, cause: Core Cluster API is connecting to the new workload cluster.}
   WorkersAvailable:
     Available: The workers can be used.

@@ -290,7 +290,10 @@ impl Explainer<'_> {
     /// Reports a cluster that does not answer because half of its etcd members or more have no running VM. The cure for
     /// a single such machine, its deletion, would wait for the quorum.
     fn lost_quorum(&self, view: &ClusterView<'_>) -> Option<Finding> {
-        let probe = condition(view.object, "RemoteConnectionProbe").filter(|probe| probe.status == "False")?;
+        // The second reports a failure most of a minute before the first.
+        let mut probes =
+            ["RemoteConnectionProbe", "ControlPlaneAvailable"].into_iter().filter_map(|it| condition(view.object, it));
+        let probe = probes.find(|probe| probe.status != "True")?;
         let group = view.groups.iter().find(|group| group.is_control_plane)?;
         if group.owner?.data.pointer("/spec/kubeadmConfigSpec/clusterConfiguration/etcd/external").is_some() {
             return None;

@@ -290,6 +290,11 @@ pub fn validities(bundle: &str) -> Vec<(Timestamp, Timestamp)> {
     pem::parse_many(bundle).unwrap_or_default().iter().map(read).collect::<Option<_>>().unwrap_or_default()
 }
 
+/// Returns whether a validity ends within some days. A short one does so only in its last third.
+pub fn ends_soon((from, end): (Timestamp, Timestamp), days: i32, now: Timestamp) -> bool {
+    end.duration_since(now) < SignedDuration::from_hours(24 * i64::from(days)).min(end.duration_since(from) / 3)
+}
+
 /// Returns whether a CA of a bundle has signed the first certificate of a PEM text.
 pub fn is_issued_by(certificate: &str, bundle: &str) -> bool {
     let [certificates, authorities] = [certificate, bundle].map(|text| pem::parse_many(text).unwrap_or_default());

@@ -104,14 +104,20 @@ pub(super) fn startup_timeout(view: &ClusterView<'_>) -> Option<(Level, String)>
     })
 }
 
+/// Repeats the condition `CertificatesExpiring`. It is a failure if a date in its message has passed.
+pub(super) fn expiring(object: &DynamicObject, now: Timestamp) -> Option<(Level, String)> {
+    let message = condition(object, "CertificatesExpiring")?.message;
+    let mut dates = message.split([' ', ':']).filter_map(|word| format!("{word}T00:00:00Z").parse().ok());
+    let level = if dates.any(|date: Timestamp| date < now) { Level::Failure } else { Level::Warning };
+    Some((level, message.replace("* ", "").replace('\n', "; ")))
+}
+
 pub(super) fn certificates(view: &ClusterView<'_>, now: Timestamp) -> Option<(Level, String)> {
     let expiry = |machine: &DynamicObject| text(machine, "/status/certificatesExpiryDate").parse::<Timestamp>().ok();
     let control_plane = view.groups.iter().find(|group| group.is_control_plane && !group.machines.is_empty())?;
     // Upstream's provider does not have this condition.
-    if let Some(expiring) = control_plane.owner.and_then(|owner| condition(owner, "CertificatesExpiring")) {
-        let mut dates = expiring.message.split([' ', ':']).filter_map(|word| format!("{word}T00:00:00Z").parse().ok());
-        let level = if dates.any(|date: Timestamp| date < now) { Level::Failure } else { Level::Warning };
-        return Some((level, expiring.message.replace("* ", "").replace('\n', "; ")));
+    if let Some(expiring) = control_plane.owner.and_then(|owner| expiring(owner, now)) {
+        return Some(expiring);
     }
     let machines = control_plane.machines.iter().map(|machine| machine.object);
     let Some((date, machine)) = machines.filter_map(|machine| Some((expiry(machine)?, machine.name_any()))).min()

@@ -259,6 +259,9 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
         each("certificates", &|view| clusters::certificates(view, facts.now))
             .needs(&["clusters", "machines"])
             .otherwise("no certificate of a cluster expires soon"),
+        each("site-ca", &|view| clusters::expiring(view.infrastructure?, facts.now))
+            .needs(&["clusters", "dcsclusters"])
+            .otherwise("no certificate in the caBundle of a site expires soon"),
         backup
             .needs(&["clusters", "machines", "etcdbackups"])
             .otherwise("all clusters have a recent backup with all their machines"),

@@ -140,9 +140,13 @@ fn healthy_clusters_have_no_problems() {
     assert_eq!(problems(&with_other_pool), [], "the machines use a pool of the same name, but of another kind");
 }
 
+fn expiring(message: &str) -> Value {
+    json!({"type": "CertificatesExpiring", "status": "True", "message": message})
+}
+
 #[test]
 fn finds_each_problem() {
-    let cases: [(&str, Level, &str, fn(&mut [Value])); 27] = [
+    let cases: [(&str, Level, &str, fn(&mut [Value])); 29] = [
         ("leases", Level::Skipped, "no Pod of Deployment p/manager", |all| all[12]["spec"] = json!({})),
         ("versions", Level::Warning, "is 1.15, but", |all| set_images(all, "v1.15.0", "v1.15.0")),
         ("versions", Level::Failure, "is 1.10, but", |all| set_images(all, "v1.10.4", "v1.10.4")),
@@ -183,6 +187,12 @@ fn finds_each_problem() {
             all[3]["status"]["certificatesExpiryDate"] = "2026-02-10T00:00:00Z".into();
         }),
         ("certificates", Level::Skipped, "no control plane Machine reports", |all| all[3]["status"] = json!({})),
+        ("certificates", Level::Failure, "2026-01-30: renew it; b", |all| {
+            all[2]["status"]["conditions"] = json!([expiring("* a expires on 2026-01-30: renew it\n* b")]);
+        }),
+        ("site-ca", Level::Warning, "n/c: it expires", |all| {
+            all[1]["status"]["conditions"].as_array_mut().unwrap().push(expiring("it expires on 2026-03-01: renew it"));
+        }),
         ("providers", Level::Failure, "p/manager has 0 of 1", |all| all[8]["status"] = json!({})),
         ("leases", Level::Failure, "p/manager has not renewed its Lease leader for 3600 s", |all| {
             all[12]["metadata"]["managedFields"][0]["time"] = "2026-01-31T23:00:00Z".into();

@@ -249,9 +249,15 @@ fn reports_deleted_objects_that_a_cluster_needs() {
 
 #[test]
 fn names_a_lost_quorum_and_its_vms() {
+    lose_quorum("RemoteConnectionProbe", "ProbeFailed");
+    lose_quorum("ControlPlaneAvailable", "InspectionFailed");
+    lose_quorum("ControlPlaneAvailable", "NotAvailable");
+}
+
+/// The Cluster reports the failure in this condition.
+fn lose_quorum(type_: &str, reason: &str) {
     let condition = |type_: &str, reason: &str| json!({"type": type_, "status": "False", "reason": reason});
-    let mut state =
-        changed("done", "Cluster/demo", |it| set_condition(it, condition("RemoteConnectionProbe", "ProbeFailed")));
+    let mut state = changed("done", "Cluster/demo", |it| set_condition(it, condition(type_, reason)));
     for (_, machine) in state.objects.iter_mut().filter(|(name, _)| name.starts_with("Machine/")) {
         machine["status"]["nodeRef"] = json!({"name": "node"});
     }
@@ -274,4 +280,19 @@ fn names_a_lost_quorum_and_its_vms() {
     machine["metadata"]["annotations"]["infrastructure.cluster.x-k8s.io/dcs-record"] = json!(record);
     let text = text::why(&state.explain(None).unwrap(), state.now).unwrap();
     assert!(text.contains("demo-kcp-fp5rf is missing at the site"), "{text}");
+}
+
+#[test]
+fn shows_the_stage_of_a_rotation_and_who_must_act() {
+    let now = changed("done", "Cluster/demo", |_| {}).now;
+    for (reason, state) in [("InProgress", "MOVING"), ("TargetReached", "BLOCKED"), ("CredentialsWrong", "BLOCKED")] {
+        let rotating = json!({
+            "type": "Rotating", "status": "True", "reason": reason, "message": "Switch: this", "lastTransitionTime": now,
+        });
+        let rotated = changed("done", "KubeadmControlPlane/demo-kcp", |it| set_condition(it, rotating.clone()));
+        let report = rotated.explain(None).unwrap();
+        let (why, described) = (text::why(&report, now).unwrap(), text::describe(&report, now).unwrap());
+        assert!(why.starts_with(state) && why.contains("Switch: this"), "{why}");
+        assert!(described.contains("Rotation of credentials, Switch: this"), "{described}");
+    }
 }

@@ -324,6 +324,11 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::Rollout { is_internal: true },
     },
     Scenario {
+        name: "no write fails when three share a virtual address",
+        clusters: &[(38, 3, 0, BootFormat::Ignition)],
+        run: Run::Rollout { is_internal: true },
+    },
+    Scenario {
         name: "killed at one effect per cluster",
         clusters: &[(8, 1, 1, BootFormat::Ignition)],
         run: Run::SingleCrashes,

@@ -17,10 +17,16 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
     steps::media_deleted(environment, shape).await?;
-    let stage = progress.stage("why names the lost quorum");
     for number in 1..=2 {
         environment.site.request(Method::DELETE, &format!("vms/{}-cp-{number}", shape.name), &json!({})).await?;
     }
+    is_named(environment, shape, progress).await?;
+    steps::delete(environment, shape, progress).await
+}
+
+/// Waits until `why` names the loss of two of three members.
+pub async fn is_named(environment: &Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    let stage = progress.stage("why names the lost quorum");
     let why = wait::until(TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let arguments = ["why", "cluster", &shape.name];
@@ -32,5 +38,5 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     ensure!(!why.contains("Delete the Machine"), "the advice is wrong:\n{why}");
     stage.done("");
     progress.line(why);
-    steps::delete(environment, shape, progress).await
+    Ok(())
 }

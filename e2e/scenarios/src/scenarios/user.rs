@@ -24,7 +24,7 @@ const PAGES: [&str; 3] = ["docs/backup.md", "docs/runbooks.md", "docs/credential
 
 pub struct User<'a> {
     pub shape: Shape,
-    progress: &'a Progress,
+    pub progress: &'a Progress,
     /// What the user replaces in the commands.
     pub values: Vec<(&'static str, String)>,
     /// Timeout for the commands of a block.

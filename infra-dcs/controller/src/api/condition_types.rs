@@ -20,6 +20,8 @@ pub const NETWORK: &str = "NetworkUpToDate";
 pub const MEDIA_DELETED: &str = "BootMediumDeleted";
 /// The site accepts the credentials.
 pub const CREDENTIALS: &str = "CredentialsValid";
+/// Only reported as true: a certificate in the `caBundle` of the site expires soon.
+pub const EXPIRING: &str = "CertificatesExpiring";
 /// The control plane VMs run on different hosts.
 pub const CONTROL_PLANE_HA: &str = "ControlPlaneHAReady";
 /// The selected workers run on different hosts.
@@ -29,4 +31,4 @@ pub const FAILURE_DOMAINS: &str = "FailureDomainsReady";
 
 /// Conditions that are removed when they no longer apply.
 pub const OPTIONAL: &[&str] =
-    &[super::STALLED, NETWORK, STOP_PENDING, DISKS, CONTROL_PLANE_HA, ANTI_AFFINITY, FAILURE_DOMAINS];
+    &[super::STALLED, NETWORK, STOP_PENDING, DISKS, EXPIRING, CONTROL_PLANE_HA, ANTI_AFFINITY, FAILURE_DOMAINS];

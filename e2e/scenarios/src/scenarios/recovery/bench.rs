@@ -5,27 +5,14 @@ use std::{fs, time::Instant};
 use anyhow::{Context, Result};
 use xtask::progress::Progress;
 
-use super::{User, lose_vms, newest_snapshot};
-use crate::{
-    cluster::Shape,
-    environment::Environment,
-    measure,
-    providers::BACKUP,
-    scenarios::steps::{self, run_on},
-};
+use super::{User, etcdctl, lose_vms, newest_snapshot};
+use crate::{cluster::Shape, environment::Environment, measure, providers::BACKUP, scenarios::steps};
 
 /// Fills the database of a new cluster to 1 GiB, takes a snapshot, loses the control plane, and returns the figures.
 pub async fn measure(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<String> {
     steps::create(environment, shape, progress).await?;
     let user = User::new(environment, shape, progress)?;
-    for file in ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"] {
-        let cat = format!("cat /etc/kubernetes/pki/etcd/{file}");
-        fs::write(user.dir.join(file), run_on(environment, shape, &format!("{}-cp-1", shape.name), &cat).await?)?;
-    }
-    let etcdctl = format!(
-        "etcdctl --endpoints https://{}:2379 --cacert ca.crt --cert healthcheck-client.crt --key healthcheck-client.key",
-        shape.control_plane_addresses()[0]
-    );
+    let etcdctl = etcdctl(environment, &user, &format!("{}-cp-1", shape.name)).await?;
     // A value has 1 MiB of random digits. It compresses worse than objects do.
     let fill = format!(
         "head -c 342392 /dev/urandom | od --address-radix=n --format=x1 > value\n\
@@ -37,7 +24,14 @@ pub async fn measure(environment: &mut Environment, shape: &Shape, progress: &Pr
         user.run(environment, commands).await.map(|_| started.elapsed().as_secs_f64())
     };
     let saved = timed(&format!("{etcdctl} snapshot save baseline.db")).await?;
-    let compressed = timed("gzip -1 baseline.db && rm baseline.db.gz").await?;
+    // etcdctl writes only to files, so `tail` follows the one that it renames at the end.
+    let pipe = format!(
+        "rm baseline.db && touch baseline.db.part
+         {etcdctl} snapshot save baseline.db &
+         tail --bytes +1 --follow --sleep-interval 0.1 --pid $! baseline.db.part | gzip -1 > baseline.gz"
+    );
+    let piped = timed(&pipe).await?;
+    user.run(environment, "gunzip < baseline.gz | cmp - baseline.db && rm baseline.db baseline.gz").await?;
 
     user.install(environment).await?;
     user.follow(environment, "age-keygen").await?;
@@ -59,11 +53,11 @@ pub async fn measure(environment: &mut Environment, shape: &Shape, progress: &Pr
     Ok(format!(
         "A database of 1 GiB:\n  \
          etcdctl snapshot save  {saved:>6.1} s\n  \
-         gzip -1                {compressed:>6.1} s\n  \
-         snapshot stored        {stored:>6.1} s, {:.2} times the slower of the two, as a pipe would take\n  \
+         the same | gzip -1     {piped:>6.1} s\n  \
+         snapshot stored        {stored:>6.1} s, {:.2} times the pipe\n  \
          and verified           {verified:>6.1} s\n  \
          restore, with its plan {restored:>6.1} s\n  \
          peak memory of backup  {peak:>6.1} MiB\n",
-        stored / saved.max(compressed)
+        stored / piped
     ))
 }

@@ -15,7 +15,7 @@ pub use self::obstacles::with_obstacles;
 use super::{
     clusterctl, idle,
     mirror::Mirror,
-    qemu,
+    qemu, quorum,
     steps::{self, run_on},
     user::User,
     workload::{self, Kubectl},
@@ -102,10 +102,15 @@ pub async fn with_crashes(environment: &mut Environment, shape: &Shape, progress
     user.run(environment, &format!("kubectl patch etcdbackup {} {keep}", shape.name)).await?;
 
     write(environment, shape, "after").await?;
-    let survivor = lose_vms(environment, &user, 1).await?.context("there is no survivor")?;
+    let survivor = control_plane_vms(environment, &user).await?.into_iter().next().context("there is no VM")?;
+    let etcdctl = etcdctl(environment, &user, &survivor).await?;
+    let count = lose_vms_while_counting(environment, &user, &etcdctl).await?;
     run_on(environment, shape, &survivor, "pkill -KILL -x etcd").await?;
     user.follow(environment, "--repair").await?;
     expect(environment, shape, &["after", "before"]).await?;
+    let kept = user.run(environment, &format!("{etcdctl} get /counter --print-value-only")).await?;
+    ensure!(kept.trim().parse::<u64>()? >= count, "the survivor had confirmed {count}, and has {kept}");
+    progress.line(format!("The survivor had confirmed {count} writes, and has {}.", kept.trim()));
     steps::available(environment, &user.shape, progress).await?;
     workload::check_etcd_members(environment, &user.shape).await?;
     invariants::hold(environment, &user.shape).await?;
@@ -230,14 +235,51 @@ async fn newest_snapshot(environment: &mut Environment, user: &User<'_>) -> Resu
     Ok(listed.lines().nth(2).and_then(|row| row.split_whitespace().next()).context("no snapshot is listed")?.to_owned())
 }
 
-/// Deletes all control plane VMs at the site but some, and returns the name of one that is left.
-async fn lose_vms(environment: &Environment, user: &User<'_>, left: usize) -> Result<Option<String>> {
+async fn control_plane_vms(environment: &Environment, user: &User<'_>) -> Result<Vec<String>> {
     let vms = steps::vms(environment, &user.shape).await?;
-    let names: Vec<_> = vms.iter().filter_map(|vm| vm["name"].as_str()).filter(|name| name.contains("-cp-")).collect();
-    for name in &names[left..] {
+    Ok(vms
+        .iter()
+        .filter_map(|vm| vm["name"].as_str())
+        .filter(|name| name.contains("-cp-"))
+        .map(str::to_owned)
+        .collect())
+}
+
+/// Deletes all control plane VMs at the site but the first ones.
+async fn lose_vms(environment: &Environment, user: &User<'_>, left: usize) -> Result<()> {
+    for name in &control_plane_vms(environment, user).await?[left..] {
         environment.site.request(Method::DELETE, &format!("vms/{name}"), &json!({})).await?;
     }
-    Ok(names[..left].first().map(|name| (*name).to_owned()))
+    Ok(())
+}
+
+/// Returns the command that calls the etcd member on a VM.
+async fn etcdctl(environment: &Environment, user: &User<'_>, vm: &str) -> Result<String> {
+    let address =
+        run_on(environment, &user.shape, vm, "grep -om1 'https://.*:2379' /etc/kubernetes/manifests/etcd.yaml");
+    let mut command =
+        format!("{} --endpoints {}", environment.toolchain.join("etcdctl").display(), address.await?.trim());
+    for (flag, file) in [("cacert", "ca.crt"), ("cert", "healthcheck-client.crt"), ("key", "healthcheck-client.key")] {
+        let content = run_on(environment, &user.shape, vm, &format!("cat /etc/kubernetes/pki/etcd/{file}")).await?;
+        fs::write(user.dir.join(file), content)?;
+        command += &format!(" --{flag} {}", user.dir.join(file).display());
+    }
+    Ok(command)
+}
+
+/// Raises a counter through the first member until the other VMs are lost. Returns the last value that it confirmed.
+async fn lose_vms_while_counting(environment: &Environment, user: &User<'_>, etcdctl: &str) -> Result<u64> {
+    let mut count = Command::new("sh");
+    count.arg("-c").arg(format!("n=0; while {etcdctl} put /counter $((n + 1)) >&2; do n=$((n + 1)); done; echo $n"));
+    let lose = async {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        lose_vms(environment, user, 1).await?;
+        quorum::is_named(environment, &user.shape, user.progress).await
+    };
+    let (count, ()) = tokio::try_join!(crate::process::output(&mut count, None), lose)?;
+    let count = count.trim().parse()?;
+    ensure!(count > 0, "the counter was never written");
+    Ok(count)
 }
 
 /// Creates a Secret, which is encrypted in etcd.

@@ -3,15 +3,19 @@
 use std::time::Duration;
 
 use cluster_api::labels::{CONTROL_PLANE, DEPLOYMENT_NAME};
+use crypto::pki::{EncryptionAlgorithm, generate_ca};
 use dcs_controller::api::ANTI_AFFINITY;
 use dcs_proto::error::{Reason, STALE_PASSWORD};
+use jiff::SignedDuration;
+use manager::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{
-    case::Case,
+    case::{Case, Done},
     story::{ADDED, AT_THE_SITE, Story},
 };
 use crate::{
+    journal::Violation,
     kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, MACHINE, SECRET},
     models::site::{COMPUTE_CLUSTER, Defect},
     scenarios::dcs,
@@ -44,6 +48,7 @@ pub(super) const CASES: &[Case] = &[
         },
         |story, _| story.restore_secret("missing"),
     ),
+    Case::running(DCS_CLUSTER, "Expiring", |story| trust(story, 30).is_ok(), |story, _| trust(story, 300)).in_status(),
     Case::anytime(DCS_CLUSTER, "LockedOut", |story| refuse_login(story, Reason::LockedOut, None), AT_THE_SITE),
     Case::anytime(DCS_CLUSTER, "SiteNotFound", |story| refuse_login(story, Reason::NotFound, None), AT_THE_SITE),
     Case::anytime(
@@ -138,6 +143,15 @@ pub(super) const CASES: &[Case] = &[
 fn refuse_login(story: &Story<'_>, reason: Reason, resource: Option<&str>) -> bool {
     story.site.restart();
     story.refuse("OpenSession", reason, resource)
+}
+
+/// Sets `caBundle` to a CA of a year, of which these days are left.
+fn trust(story: &Story<'_>, days: i64) -> Done {
+    let issued = story.store().journal().clock().now() - SignedDuration::from_hours(24 * (365 - days));
+    let authority = generate_ca("site", EncryptionAlgorithm::EcdsaP256, 365, issued);
+    let authority = authority.map_err(|error| Violation::new("harness", error.to_string()))?;
+    story.store().merge(SECRET, "login", json!({"stringData": {"caBundle": authority.certificate}}));
+    Ok(())
 }
 
 fn use_domain(story: &Story<'_>, name: &str) -> bool {

@@ -17,7 +17,11 @@ use kube::ResourceExt;
 
 use super::{ClusterContext, MISSING, SiteState, failure_domains};
 use crate::{
-    api::{DCSCluster, DCSClusterStatus, Initialization, condition_types::CREDENTIALS, settle_conditions, stalled},
+    api::{
+        DCSCluster, DCSClusterStatus, Initialization,
+        condition_types::{CREDENTIALS, EXPIRING},
+        settle_conditions, stalled,
+    },
     records::rules::Role,
 };
 
@@ -87,6 +91,19 @@ pub(super) fn evaluate_login(result: &LoginResult) -> (ConditionUpdate, Duration
             }
         },
     }
+}
+
+/// Returns the condition if a certificate of `caBundle`, given by its validity, expires within 60 days.
+pub(super) fn expiring(
+    infra: &DCSCluster,
+    bundle: &[(Timestamp, Timestamp)],
+    now: Timestamp,
+) -> Option<ConditionUpdate> {
+    let end = bundle.iter().filter(|validity| crypto::pki::ends_soon(**validity, 60, now)).map(|(_, end)| end).min()?;
+    let (secret, date) = (&infra.spec.credential_secret_ref.name, end.strftime("%Y-%m-%d"));
+    let message =
+        format!("a certificate in caBundle of Secret {secret} expires on {date}: replace it with its successor");
+    Some(ConditionUpdate::new(EXPIRING, true, "Expiring", message))
 }
 
 /// Returns a message about the objects that must be deleted before a `DCSCluster`, and the reason of an Event if the
@@ -160,7 +177,7 @@ pub(super) fn status(
 /// Returns the existing conditions of a paused cluster.
 pub(super) fn existing_conditions(infra: &DCSCluster) -> Vec<ConditionUpdate> {
     let rules = Role::ALL.map(Role::condition);
-    let reported = [&[CREDENTIALS, failure_domains::CONDITION, common::READY], rules.as_slice()].concat();
+    let reported = [&[CREDENTIALS, EXPIRING, failure_domains::CONDITION, common::READY], rules.as_slice()].concat();
     let conditions = infra.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     conditions
         .iter()

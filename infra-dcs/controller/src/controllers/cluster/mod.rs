@@ -189,15 +189,19 @@ impl Reconciler for ClusterReconciler {
             return Ok(Outcome::Requeue(Duration::ZERO));
         }
         let Login { condition, site, retry_after } = self.log_in(&context).await?;
+        let bundle = self.read_bundle(&context).await?;
+        self.metrics.set_expiry(key, SITE_CERTIFICATE, bundle.iter().map(|(_, end)| *end).min());
+        let mut conditions = vec![condition];
+        conditions.extend(decide::expiring(&context.infra, &bundle, self.clock.now()));
         let Some(site) = site else {
-            self.update_status(&context, vec![condition], current_state(&context)).await?;
+            self.update_status(&context, conditions, current_state(&context)).await?;
             return Ok(Outcome::Requeue(retry_after));
         };
         let domains = self.read_failure_domains(&context, &site).await;
         let control_plane = self.reconcile_rules(&context, &site, Role::ControlPlane).await?;
         let workers = self.reconcile_rules(&context, &site, Role::Workers).await?;
         let others = [domains.condition, control_plane.condition, workers.condition];
-        let conditions = [condition].into_iter().chain(others.into_iter().flatten()).collect();
+        conditions.extend(others.into_iter().flatten());
         let state = SiteState { rule: control_plane.status, failure_domains: domains.domains };
         self.update_status(&context, conditions, state).await?;
         let delays = [domains.requeue_after, control_plane.requeue_after, workers.requeue_after];

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_api::{labels, owner, v1beta2::GROUP as CORE};
 use dcs_proto::MachineError;
+use jiff::Timestamp;
 use kube::ResourceExt;
-use manager::{ObjectKey, ReconcileError};
+use manager::{ObjectKey, ReconcileError, secrets::text};
 
-use super::{ClusterContext, ClusterReconciler, SITE_CERTIFICATE, decide::LoginResult};
+use super::{ClusterContext, ClusterReconciler, decide::LoginResult};
 use crate::{
     api::{DCSCluster, cluster::ControlPlaneHAMember},
     site::Site,
@@ -27,6 +28,15 @@ impl ClusterReconciler {
         ClusterContext { key, infra, cluster, machines }
     }
 
+    /// Returns the validities of the certificates in `caBundle`.
+    pub(super) async fn read_bundle(
+        &self,
+        context: &ClusterContext,
+    ) -> Result<Vec<(Timestamp, Timestamp)>, ReconcileError> {
+        let secret = self.secrets.get(&context.key.with_name(&context.infra.spec.credential_secret_ref.name)).await?;
+        Ok(secret.map(|secret| crypto::pki::validities(&text(&secret, "caBundle"))).unwrap_or_default())
+    }
+
     /// Logs in and reads the site. Returns no site if the credentials are missing or invalid.
     pub(super) async fn read_site(
         &self,
@@ -36,11 +46,6 @@ impl ClusterReconciler {
             Ok(site) => site,
             Err(error) => return Ok((LoginResult::InvalidCredentials(error), None)),
         };
-        let name = &context.infra.spec.credential_secret_ref.name;
-        let secret = self.secrets.get(&context.key.with_name(name)).await?;
-        let bundle = secret.as_deref().and_then(|secret| manager::secrets::value(secret, "caBundle"));
-        let ends = crypto::pki::validities(&String::from_utf8_lossy(bundle.unwrap_or_default()));
-        self.metrics.set_expiry(&context.key, SITE_CERTIFICATE, ends.into_iter().map(|(_, end)| end).min());
         let result = match site.properties().await {
             Ok(properties) => LoginResult::Accepted(properties),
             Err(error) => LoginResult::Refused { error, secret: context.infra.spec.credential_secret_ref.name.clone() },

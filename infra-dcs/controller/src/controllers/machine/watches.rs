@@ -133,7 +133,10 @@ fn map_cluster(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) ->
         return keys(&machines());
     }
     let answers = |cluster: &Cluster| conditions::is_true(cluster.conditions(), "RemoteConnectionProbe");
-    if old.map(answers) == new.map(answers) {
+    // The control plane provider notices a failure most of a minute before core.
+    let is_available = |cluster: &Cluster| conditions::is_true(cluster.conditions(), "ControlPlaneAvailable");
+    let has_failed = old.is_some_and(is_available) && !is_available(cluster);
+    if !has_failed && old.map(answers) == new.map(answers) {
         return Vec::new();
     }
     let mut machines = machines();
