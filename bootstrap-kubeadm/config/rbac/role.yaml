@@ -44,6 +44,7 @@ rules:
   resources:
   - kubeadmconfigs
   verbs:
+  - get
   - list
   - patch
   - watch

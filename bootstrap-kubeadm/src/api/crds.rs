@@ -59,7 +59,7 @@ pub fn roles() -> Vec<Value> {
         rule(&["events.k8s.io"], &["events"], &["create"]),
         rule(&["authentication.k8s.io"], &["tokenreviews"], &["create"]),
         rule(&["authorization.k8s.io"], &["subjectaccessreviews"], &["create"]),
-        rule(&["bootstrap.cluster.x-k8s.io"], &["kubeadmconfigs"], &["list", "patch", "watch"]),
+        rule(&["bootstrap.cluster.x-k8s.io"], &["kubeadmconfigs"], &["get", "list", "patch", "watch"]),
         rule(&["bootstrap.cluster.x-k8s.io"], &["kubeadmconfigs/status"], &["patch"]),
         // Required for owner references with `blockOwnerDeletion` if OwnerReferencesPermissionEnforcement is enabled.
         rule(&["bootstrap.cluster.x-k8s.io"], &["kubeadmconfigs/finalizers"], &["update"]),

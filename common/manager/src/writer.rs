@@ -4,6 +4,7 @@
 //! share, such as finalizers, are merge-patched with the resource version at which they were read. Each write is
 //! recorded for read-your-writes.
 
+mod owners;
 mod status;
 
 use std::{fmt::Debug, sync::Arc};
@@ -15,7 +16,7 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
     core::{NamespaceResourceScope, object::HasStatus},
 };
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -244,8 +245,12 @@ impl Writer {
         }
     }
 
-    /// Merge-patches an object and returns the result. Fails with a conflict if the object changed since it was read.
+    /// Merge-patches an object and returns the result. Fails with a conflict if the object changed since it was read,
+    /// or if the patch adds an owner that does not exist.
     pub async fn merge<K: WritableResource>(&self, object: &K, patch: Value) -> Result<K, ReconcileError> {
+        if let Some(owners) = patch.pointer("/metadata/ownerReferences").filter(|owners| owners.is_array()) {
+            self.confirm_owners(object.meta(), &Vec::deserialize(owners)?).await?;
+        }
         Ok(self.merge_guarded(object, patch).await?)
     }
 

@@ -92,6 +92,7 @@ rules:
   resources:
   - clusters
   verbs:
+  - get
   - list
   - watch
 - apiGroups:
@@ -146,7 +147,14 @@ rules:
   - machinedeployments
   verbs:
   - get
+  - list
   - patch
+- apiGroups:
+  - bootstrap.cluster.x-k8s.io
+  resources:
+  - kubeadmconfigtemplates
+  verbs:
+  - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

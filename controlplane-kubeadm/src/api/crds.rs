@@ -275,15 +275,16 @@ pub fn roles() -> Vec<Value> {
             &["kubeadmconfigs"],
             &["create", "delete", "get", "list", "patch", "watch"],
         ),
-        rule(&["cluster.x-k8s.io"], &["clusters"], &["list", "watch"]),
+        rule(&["cluster.x-k8s.io"], &["clusters"], &["get", "list", "watch"]),
         rule(&["cluster.x-k8s.io"], &["machinepools"], &["list"]),
         rule(&["cluster.x-k8s.io"], &["machines"], &["create", "delete", "get", "list", "patch", "watch"]),
         rule(&["cluster.x-k8s.io"], &["machines/status"], &["patch"]),
         rule(&[operations::GROUP], &["credentialrotations", "etcdrestores"], &["list", "patch", "watch"]),
         rule(&[operations::GROUP], &["credentialrotations/status", "etcdrestores/status"], &["patch"]),
-        // A rotation requests snapshots and rollouts of workers.
+        // A rotation requests snapshots, and checks and requests rollouts of workers.
         rule(&[operations::GROUP], &["etcdbackups"], &["list", "patch"]),
-        rule(&["cluster.x-k8s.io"], &["machinedeployments"], &["get", "patch"]),
+        rule(&["cluster.x-k8s.io"], &["machinedeployments"], &["get", "list", "patch"]),
+        rule(&["bootstrap.cluster.x-k8s.io"], &["kubeadmconfigtemplates"], &["get"]),
     ];
     let label = BTreeMap::from([("kubeadm.controlplane.cluster.x-k8s.io/aggregate-to-manager", "true")]);
     let infrastructure =

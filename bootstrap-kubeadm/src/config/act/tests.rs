@@ -58,6 +58,7 @@ impl World {
         let world = Self { stub, actor, change, ca };
         let facts = facts(world.change.clone());
         world.stub.put(CONFIG, serde_json::to_value(facts.config.as_ref()).unwrap());
+        world.stub.put("/apis/cluster.x-k8s.io/v1beta2/namespaces/ns/clusters/c", json!(*facts.cluster));
         world.stub.put(&format!("{MACHINES}/m"), json!({"metadata": {"name": "m", "namespace": "ns"}}));
         world.put_secret("c-kubeconfig", &[("value", &kubeconfig.replace(&url, &format!("{url}/workload")))]);
         world

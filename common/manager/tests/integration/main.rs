@@ -7,3 +7,4 @@ mod informer;
 mod leader;
 mod stub;
 mod workload;
+mod writer;

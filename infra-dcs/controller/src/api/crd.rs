@@ -59,6 +59,8 @@ pub fn roles() -> Vec<Value> {
         crd::rule(&[GROUP], &["dcsmachinetemplates"], &["delete"]),
         json!({"apiGroups": [GROUP], "resources": statuses, "verbs": ["patch"]}),
         crd::rule(&["cluster.x-k8s.io"], &["clusters", "machines"], &["list", "watch"]),
+        // A Cluster is read before it becomes the owner of an object.
+        crd::rule(&["cluster.x-k8s.io"], &["clusters"], &["get"]),
         // The condition `OwnerRemediated` requests the owner of a Machine to replace it.
         crd::rule(&["cluster.x-k8s.io"], &["machines/status"], &["patch"]),
         // Addresses of IPAM providers.
