@@ -172,7 +172,12 @@ async fn compare(contents: &Contents, accepts_differences: bool) -> Result<()> {
     let kubeconfig = objects.secret(&format!("{}-kubeconfig", contents.origin.cluster), "value").unwrap_or_default();
     let nodes = async {
         let config = manager::workload::config(&kubeconfig).await.map_err(|error| anyhow!(error))?;
-        anyhow::Ok(workload::provider_ids(&manager::client::clients(config, crate::IDENTITY.name, None)?.call).await?)
+        anyhow::Ok(
+            workload::provider_ids(
+                &manager::client::clients(config, crate::IDENTITY.name, &manager::client::Requests::default())?.call,
+            )
+            .await?,
+        )
     };
     let differences = match nodes.await {
         Ok(nodes) => differences(objects, &nodes),

@@ -54,6 +54,17 @@ spec:
         description: >-
           Objects of the controller {{ $labels.controller }} in {{ $labels.namespace }} wait for a worker. Check whether
           the DCS site or the API server responds slowly. If not, raise the concurrency of the controller.
+    - alert: WorkloadClusterUnreachable
+      expr: max by (cluster_namespace, cluster_name) (capi_cluster_cache_connection_up) == 0
+      # A new cluster does not answer either.
+      for: 30m
+      labels:
+        severity: warning
+      annotations:
+        summary: The API server of a workload cluster does not answer.
+        description: >-
+          No provider reaches {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}, so its machines are neither
+          created nor repaired. Run kubectl basalt why.
     - alert: CertificateExpiring
       expr: |-
         certificate_expiry_timestamp_seconds{kind=~".*CA"} - time() < 365 * 86400

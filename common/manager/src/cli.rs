@@ -3,6 +3,7 @@
 mod feature_gates;
 mod ignored_flags;
 mod migration_phases;
+mod requests;
 mod tls;
 
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
@@ -18,6 +19,7 @@ pub use self::{
     feature_gates::FeatureGates,
     ignored_flags::IgnoredFlags,
     migration_phases::MigrationPhases,
+    requests::RequestArgs,
     tls::{TlsArgs, TlsVersion},
 };
 
@@ -94,6 +96,9 @@ pub struct ManagerArgs {
     /// stores all objects in the new storage version, `CleanupManagedFields` removes managed fields of removed versions
     #[arg(long = "skip-crd-migration-phases", env = "SKIP_CRD_MIGRATION_PHASES", default_value = "")]
     pub crd_migration_phases: MigrationPhases,
+    /// Limits for requests.
+    #[command(flatten)]
+    pub requests: RequestArgs,
     /// TLS versions and cipher suites of the servers.
     #[command(flatten)]
     pub tls: TlsArgs,
@@ -244,7 +249,7 @@ mod tests {
         ];
         let args = Cli::try_parse_from(["manager"].iter().chain(&upstream)).map(|cli| cli.manager).unwrap();
         let unused: Vec<_> = args.ignored_flags.given().iter().map(|(name, _)| *name).collect();
-        assert!(unused.contains(&"kube-api-qps") && !unused.contains(&"sync-period"), "{unused:?}");
+        assert!(unused.contains(&"clustercache-concurrency") && !unused.contains(&"kube-api-qps"), "{unused:?}");
         let args = Cli::try_parse_from(["manager", "--contention-profiling"]).map(|cli| cli.manager).unwrap();
         assert_eq!(args.ignored_flags.given().len(), 1);
     }

@@ -20,6 +20,7 @@ use tower::{BoxError, Layer, Service, ServiceBuilder};
 use crate::{
     connector::{UnsupportedProxy, connector},
     metrics::{Metrics, RequestLabels},
+    rate_limit::{Limiter, RateLimit},
 };
 
 /// Timeout for a connection.
@@ -59,6 +60,24 @@ pub struct Clients {
     pub stream: Client,
 }
 
+/// How the requests of [`Clients`] are counted and limited.
+#[derive(Clone, Default)]
+pub struct Requests {
+    /// Where they are counted.
+    pub metrics: Option<Arc<Metrics>>,
+    /// Limit for those with a single response.
+    pub limit: Option<RateLimit>,
+}
+
+impl Requests {
+    /// Returns the layers of the two clients of a host.
+    fn layers(&self, host: &str) -> (ResponseLayer, ResponseLayer) {
+        let counted = self.metrics.as_ref().map(|metrics| (Arc::clone(metrics), host.into()));
+        let stream = ResponseLayer { counted, limiter: None };
+        (ResponseLayer { limiter: self.limit.map(|limit| Arc::new(Limiter::new(limit))), ..stream.clone() }, stream)
+    }
+}
+
 /// Creates a client whose background tasks run on the current runtime. A server with its own runtime must not depend on
 /// the runtime of others.
 pub type ClientFactory = Arc<dyn Fn() -> Result<Client, ClientError> + Send + Sync>;
@@ -69,8 +88,8 @@ pub type WorkloadClientFactory = Arc<dyn Fn(Config) -> Result<Clients, ClientErr
 /// Returns a function that creates clients with this user agent.
 ///
 /// There may be a thousand workload clusters, so the clients are small: the two of a cluster share their TLS
-/// configuration, which caches a single session.
-pub fn workload_client_factory(user_agent: &str) -> WorkloadClientFactory {
+/// configuration, which caches a single session, and all are counted under the host `workload`.
+pub fn workload_client_factory(user_agent: &str, requests: Requests) -> WorkloadClientFactory {
     let user_agent = user_agent.to_owned();
     Arc::new(move |config| {
         let mut tls = config.rustls_client_config()?;
@@ -78,8 +97,9 @@ pub fn workload_client_factory(user_agent: &str) -> WorkloadClientFactory {
         let mut http = legacy::Client::builder(TokioExecutor::new());
         http.http1_read_buf_exact_size(READ_BUFFER_SIZE);
         let (call, stream) = client_configs(config, &user_agent);
-        let build = |config| build_with(config, tls.clone(), &http, None);
-        Ok(Clients { call: build(&call)?, stream: build(&stream)? })
+        let (build, layers) =
+            (|config, layer| build_with(config, tls.clone(), &http, layer), requests.layers("workload"));
+        Ok(Clients { call: build(&call, &layers.0)?, stream: build(&stream, &layers.1)? })
     })
 }
 
@@ -93,10 +113,15 @@ pub async fn config(kubeconfig: Option<&Path>) -> Result<Config, ClientError> {
     })
 }
 
-/// Creates the clients of a configuration. Requests are counted if `metrics` is given.
-pub fn clients(config: Config, user_agent: &str, metrics: Option<&Arc<Metrics>>) -> Result<Clients, ClientError> {
+/// Creates the clients of a configuration.
+pub fn clients(config: Config, user_agent: &str, requests: &Requests) -> Result<Clients, ClientError> {
+    let layers = requests.layers(host(&config));
     let (call, stream) = client_configs(config, user_agent);
-    Ok(Clients { call: build(&call, metrics)?, stream: build(&stream, metrics)? })
+    Ok(Clients { call: build(&call, &layers.0)?, stream: build(&stream, &layers.1)? })
+}
+
+fn host(config: &Config) -> &str {
+    config.cluster_url.authority().map_or("", http::uri::Authority::as_str)
 }
 
 /// Returns the configurations of the two clients.
@@ -109,8 +134,9 @@ fn client_configs(config: Config, user_agent: &str) -> (Config, Config) {
 
 /// Returns a function that creates clients whose requests time out after `limit`.
 pub fn client_factory(config: Config, user_agent: &str, limit: Duration, metrics: &Arc<Metrics>) -> ClientFactory {
-    let (config, metrics) = (with_timeouts(config, user_agent, Some(limit)), Arc::clone(metrics));
-    Arc::new(move || build(&config, Some(&metrics)))
+    let layer = ResponseLayer { counted: Some((Arc::clone(metrics), host(&config).into())), limiter: None };
+    let config = with_timeouts(config, user_agent, Some(limit));
+    Arc::new(move || build(&config, &layer))
 }
 
 fn with_timeouts(mut config: Config, user_agent: &str, read: Option<Duration>) -> Config {
@@ -127,8 +153,8 @@ fn with_timeouts(mut config: Config, user_agent: &str, read: Option<Duration>) -
     config
 }
 
-fn build(config: &Config, metrics: Option<&Arc<Metrics>>) -> Result<Client, ClientError> {
-    build_with(config, config.rustls_client_config()?, &legacy::Client::builder(TokioExecutor::new()), metrics)
+fn build(config: &Config, layer: &ResponseLayer) -> Result<Client, ClientError> {
+    build_with(config, config.rustls_client_config()?, &legacy::Client::builder(TokioExecutor::new()), layer)
 }
 
 /// Builds a client as kube does, but with keepalive and proxies, and without tracing and compression.
@@ -136,7 +162,7 @@ fn build_with(
     config: &Config,
     tls: ClientConfig,
     http: &legacy::Builder,
-    metrics: Option<&Arc<Metrics>>,
+    layer: &ResponseLayer,
 ) -> Result<Client, ClientError> {
     let mut https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
     if let Some(name) = &config.tls_server_name {
@@ -157,17 +183,16 @@ fn build_with(
             response.map(|body| Box::new(BodyExt::map_err(body, BoxError::from)) as Box<DynBody>)
         })
         .service(client);
-    let host = config.cluster_url.authority().map_or("", http::uri::Authority::as_str);
-    let layer = ResponseLayer { counted: metrics.map(|metrics| (Arc::clone(metrics), host.into())) };
-    Ok(ClientBuilder::new(service, config.default_namespace.clone()).with_layer(&layer).build())
+    Ok(ClientBuilder::new(service, config.default_namespace.clone()).with_layer(layer).build())
 }
 
-/// Counts responses, and copies the `Retry-After` header into the error. An overloaded API server answers in plain
+/// Delays requests, counts responses, and copies the `Retry-After` header into the error. An overloaded API server answers in plain
 /// text, for which kube would drop the header.
 #[derive(Clone)]
 struct ResponseLayer {
     /// Metrics and host label; `None` if responses are not counted.
     counted: Option<(Arc<Metrics>, Arc<str>)>,
+    limiter: Option<Arc<Limiter>>,
 }
 
 impl<S> Layer<S> for ResponseLayer {
@@ -202,6 +227,10 @@ where
         let (layer, method) = (self.layer.clone(), request.method().to_string());
         let response = self.inner.call(request);
         Box::pin(async move {
+            // Nothing is sent before the response is awaited.
+            if let Some(limiter) = layer.limiter {
+                tokio::time::sleep(limiter.reserve()?).await;
+            }
             let response = response.await;
             if let Some((metrics, host)) = layer.counted {
                 let code = response.as_ref().map_or(0, |response| response.status().as_u16());

@@ -69,6 +69,7 @@ mod listen;
 mod manager;
 pub mod metrics;
 pub mod queue;
+mod rate_limit;
 mod read_your_writes;
 mod run;
 pub mod secrets;
@@ -82,6 +83,7 @@ pub mod workload;
 pub mod writer;
 
 pub use ::{crypto::random, fault, process::telemetry};
+pub use rate_limit::RateLimit;
 
 pub use crate::{
     blocking::BlockingExecutor,

@@ -13,7 +13,7 @@ use crate::{
     ObjectKey,
     blocking::BlockingExecutor,
     cli::{FeatureGates, ManagerArgs},
-    client::{self, ClientError, ClientFactory, Clients, WorkloadClientFactory},
+    client::{self, ClientError, ClientFactory, Clients, Requests, WorkloadClientFactory},
     clock::{Clock, SystemClock},
     crd_migrator::CrdMigrator,
     events::EventRecorder,
@@ -186,13 +186,17 @@ impl Manager {
         let user_agent = user_agent(identity);
         let kubeconfig = args.kubeconfig.as_deref().filter(|path| !path.as_os_str().is_empty());
         let config = client::config(kubeconfig).await?;
+        let requests = |limit| Requests { metrics: Some(Arc::clone(&metrics)), limit };
         let dependencies = Dependencies {
             pod: PodIdentity::from_environment(identity.name),
             client_factory: client::client_factory(config.clone(), &user_agent, LEASE_REQUEST_TIMEOUT, &metrics),
-            clients: client::clients(config, &user_agent, Some(&metrics))?,
+            clients: client::clients(config, &user_agent, &requests(args.requests.of_management()))?,
             clock: Arc::new(SystemClock),
             random: Arc::new(SystemRandom),
-            workload_client_factory: client::workload_client_factory(&user_agent),
+            workload_client_factory: client::workload_client_factory(
+                &user_agent,
+                requests(args.requests.of_workload()),
+            ),
             blocking_executor: BlockingExecutor::default(),
             crashes: None,
             metrics,
@@ -211,6 +215,7 @@ impl Manager {
             secrets.clone(),
             Arc::clone(clock),
             Arc::clone(&dependencies.workload_client_factory),
+            Arc::clone(&dependencies.metrics),
         );
         Self {
             args,
@@ -307,7 +312,8 @@ impl Manager {
         concurrency: usize,
     ) -> ControllerBuilder {
         let adds = self.dependencies.metrics.queue_adds.get_or_create_owned(&QueueLabels::for_controller(name));
-        let enqueuer = Enqueuer::new(adds);
+        let enqueuer = Enqueuer::new(adds, self.clock());
+        enqueuer.export_unfinished_work(name, &self.dependencies.metrics);
         let primary_enqueuer = enqueuer.clone();
         primary.subscribe(move |change| primary_enqueuer.add(change.key.clone(), priority(change)));
         let (cache, filter) = (primary.clone(), self.args.watch_filter.clone());

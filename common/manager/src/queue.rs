@@ -34,7 +34,10 @@ pub enum Priority {
 struct Entry {
     ready: Option<(Priority, u64)>,
     due: Option<(Duration, u64, Priority)>,
-    running: bool,
+    /// When it became ready.
+    added: Duration,
+    /// When its reconcile began.
+    running: Option<Duration>,
     failures: u32,
 }
 
@@ -45,9 +48,17 @@ pub struct Queue {
     ready: BTreeSet<(Priority, u64, ObjectKey)>,
     due: BTreeMap<(Duration, u64), ObjectKey>,
     sequence: u64,
+    /// The last time that a caller has passed in.
+    now: Duration,
 }
 
 impl Queue {
+    /// Sets the time of the following calls.
+    pub fn at(&mut self, now: Duration) -> &mut Self {
+        self.now = now;
+        self
+    }
+
     /// Adds a key. If it is being reconciled, it becomes ready when that ends. Of two priorities, the higher one
     /// applies.
     pub fn add(&mut self, key: ObjectKey, priority: Priority) {
@@ -59,9 +70,9 @@ impl Queue {
                 self.ready.remove(&(known, number, key.clone()));
                 entry.ready = Some((priority, number));
             }
-            None => entry.ready = Some((priority, sequence)),
+            None => (entry.ready, entry.added) = (Some((priority, sequence)), self.now),
         }
-        if !entry.running
+        if entry.running.is_none()
             && let Some((priority, number)) = entry.ready
         {
             self.ready.insert((priority, number, key));
@@ -89,12 +100,12 @@ impl Queue {
         while let Some((&(at, number), _)) = self.due.first_key_value().filter(|((at, _), _)| *at <= now) {
             let Some(key) = self.due.remove(&(at, number)) else { break };
             let due = self.entries.get_mut(&key).and_then(|entry| entry.due.take());
-            self.add(key, due.map_or(Priority::Resync, |(_, _, priority)| priority));
+            self.at(at).add(key, due.map_or(Priority::Resync, |(_, _, priority)| priority));
         }
-        let (priority, _, key) = self.ready.pop_first()?;
+        let (priority, _, key) = self.at(now).ready.pop_first()?;
         let entry = self.entries.get_mut(&key)?;
         entry.ready = None;
-        entry.running = true;
+        entry.running = Some(now);
         if let Some((at, number, _)) = entry.due.take() {
             self.due.remove(&(at, number));
         }
@@ -104,7 +115,7 @@ impl Queue {
     /// Ends the reconcile of a key. A key without schedule and failures is removed from the queue.
     pub fn done(&mut self, key: &ObjectKey) {
         let Some(entry) = self.entries.get_mut(key) else { return };
-        entry.running = false;
+        entry.running = None;
         if let Some((priority, number)) = entry.ready {
             self.ready.insert((priority, number, key.clone()));
         } else if entry.due.is_none() && entry.failures == 0 {
@@ -132,6 +143,16 @@ impl Queue {
         self.due.first_key_value().map(|((at, _), _)| *at)
     }
 
+    /// Returns how long a key that was just taken had been ready.
+    pub fn waited(&self, key: &ObjectKey) -> Duration {
+        self.entries.get(key).map(|entry| self.now.saturating_sub(entry.added)).unwrap_or_default()
+    }
+
+    /// Returns the age of each reconcile in progress.
+    pub fn unfinished(&self) -> impl Iterator<Item = Duration> {
+        self.entries.values().filter_map(|entry| Some(self.now.saturating_sub(entry.running?)))
+    }
+
     /// Number of ready keys.
     pub fn depth(&self) -> usize {
         self.ready.len()
@@ -140,7 +161,7 @@ impl Queue {
     /// Returns the keys that are being reconciled, and the failing keys with their number of consecutive failures.
     pub fn running_and_failing(&self) -> (Vec<ObjectKey>, Vec<(ObjectKey, u32)>) {
         let mut running: Vec<_> =
-            self.entries.iter().filter(|(_, entry)| entry.running).map(|(key, _)| key.clone()).collect();
+            self.entries.iter().filter(|(_, entry)| entry.running.is_some()).map(|(key, _)| key.clone()).collect();
         let mut failing: Vec<_> = self
             .entries
             .iter()
@@ -172,6 +193,19 @@ mod tests {
 
     fn taken(queue: &mut Queue, now: Duration) -> Option<ObjectKey> {
         queue.take(now).map(|(key, _)| key)
+    }
+
+    #[test]
+    fn measures_waits_and_reconciles() {
+        let (mut queue, [added, due], at) =
+            (Queue::default(), ["a", "b"].map(|it| ObjectKey::new("n", it)), Duration::from_secs);
+        queue.at(at(1)).add(added.clone(), Priority::Changed);
+        queue.at(at(2)).add(added.clone(), Priority::Changed);
+        queue.add_at(due.clone(), at(4), Priority::Resync);
+        assert_eq!([queue.take(at(9)), queue.take(at(9))].iter().flatten().count(), 2);
+        assert_eq!([queue.waited(&added), queue.waited(&due)], [at(8), at(5)]);
+        queue.done(&due);
+        assert_eq!(queue.at(at(12)).unfinished().collect::<Vec<_>>(), [at(3)]);
     }
 
     #[test]

@@ -87,6 +87,11 @@ pub fn value<'a>(secret: &'a Secret, key: &str) -> Option<&'a [u8]> {
     secret.data.as_ref()?.get(key).map(|bytes| bytes.0.as_slice())
 }
 
+/// Returns a value of a Secret as text; empty if it is missing.
+pub fn text(secret: &Secret, key: &str) -> String {
+    String::from_utf8_lossy(value(secret, key).unwrap_or_default()).into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use std::{

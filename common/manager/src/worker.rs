@@ -68,11 +68,24 @@ pub struct Enqueuer {
     queue: Arc<Mutex<Queue>>,
     notify: Arc<Notify>,
     adds: Counter,
+    clock: Arc<dyn Clock>,
 }
 
 impl Enqueuer {
-    pub(crate) fn new(adds: Counter) -> Self {
-        Self { queue: Arc::default(), notify: Arc::default(), adds }
+    pub(crate) fn new(adds: Counter, clock: Arc<dyn Clock>) -> Self {
+        Self { queue: Arc::default(), notify: Arc::default(), adds, clock }
+    }
+
+    /// Reconciles that hang change nothing, so their ages are read at each scrape.
+    pub(crate) fn export_unfinished_work(&self, controller: &'static str, metrics: &Metrics) {
+        let (labels, Self { queue, clock, .. }) = (QueueLabels::for_controller(controller), self.clone());
+        let [sum, longest] =
+            [&metrics.unfinished_work, &metrics.longest_work].map(|it| it.get_or_create_owned(&labels));
+        metrics.before_scrape(move || {
+            let ages: Vec<_> = queue.lock().at(clock.monotonic()).unfinished().collect();
+            sum.set(ages.iter().sum::<Duration>().as_secs_f64());
+            longest.set(ages.iter().max().map_or(0.0, Duration::as_secs_f64));
+        });
     }
 
     /// State of the queue for `/debug/state`.
@@ -96,7 +109,7 @@ impl Enqueuer {
 
     pub(crate) fn add(&self, key: ObjectKey, priority: Priority) {
         self.adds.inc();
-        self.queue.lock().add(key, priority);
+        self.queue.lock().at(self.clock.monotonic()).add(key, priority);
         self.notify.notify_one();
     }
 }
@@ -183,8 +196,11 @@ impl<R: Reconciler> Worker<R> {
                 queue.reset_failures(&key);
                 queue.done(&key);
             } else if self.unobserved_writes.are_observed(self.name, &key, now) {
+                let waits = self.metrics.queue_seconds.get_or_create(&QueueLabels::for_controller(self.name));
+                waits.observe(queue.waited(&key).as_secs_f64());
                 break Some((key, priority));
             } else {
+                self.metrics.stale_cache_skips.get_or_create(&ControllerLabel { controller: self.name }).inc();
                 lagging.push((key, priority));
             }
         };

@@ -25,6 +25,7 @@ use crate::{
     client::{Clients, WorkloadClientFactory},
     clock::Clock,
     error::with_cause,
+    metrics::Metrics,
     secrets::{self, SecretCache},
 };
 
@@ -74,6 +75,7 @@ pub struct WorkloadClusters {
     secrets: SecretCache,
     clock: Arc<dyn Clock>,
     client_factory: WorkloadClientFactory,
+    metrics: Arc<Metrics>,
     entries: Arc<Mutex<HashMap<ObjectKey, ClusterEntry>>>,
 }
 
@@ -105,15 +107,20 @@ pub struct WorkloadClient {
 }
 
 impl WorkloadClusters {
-    pub(crate) fn new(secrets: SecretCache, clock: Arc<dyn Clock>, client_factory: WorkloadClientFactory) -> Self {
-        Self { secrets, clock, client_factory, entries: Arc::default() }
+    pub(crate) fn new(
+        secrets: SecretCache,
+        clock: Arc<dyn Clock>,
+        client_factory: WorkloadClientFactory,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self { secrets, clock, client_factory, metrics, entries: Arc::default() }
     }
 
     /// Returns a connection to a workload cluster. `cluster` is the key of its Cluster object.
     pub async fn connect(&self, cluster: &ObjectKey) -> Result<WorkloadClient, ConnectError> {
         let name = format!("{}-kubeconfig", cluster.name);
         let Some(secret) = self.secrets.get_within(secrets::MAX_AGE, &cluster.with_name(&name)).await? else {
-            self.entries.lock().remove(cluster);
+            self.forget(cluster);
             return Err(Unreachable::NoKubeconfig(name).into());
         };
         let kubeconfig = secrets::value(&secret, "value").unwrap_or_default();
@@ -217,6 +224,7 @@ impl WorkloadClusters {
             if let Some(entry) = clusters.entries.lock().get_mut(&cluster)
                 && entry.kubeconfig == kubeconfig
             {
+                clusters.metrics.record_probe(&cluster, Some(connected.is_ok()));
                 match connected {
                     Ok(client) => entry.state = State::Up { client, since, checked: now },
                     Err(reason) => entry.mark_unreachable(reason, now, now.saturating_sub(begun), since),
@@ -234,6 +242,7 @@ impl WorkloadClusters {
             && let State::Up { since, .. } = entry.state
         {
             let took = now.saturating_sub(entry.used);
+            self.metrics.record_probe(cluster, Some(false));
             entry.mark_unreachable(Unreachable::Down(reason.to_owned()), now, took, since);
         }
     }
@@ -251,6 +260,7 @@ impl WorkloadClusters {
     /// Removes the connection and the cached kubeconfig of a deleted cluster.
     pub fn forget(&self, cluster: &ObjectKey) {
         self.entries.lock().remove(cluster);
+        self.metrics.record_probe(cluster, None);
         self.secrets.remove(&cluster.with_name(format!("{}-kubeconfig", cluster.name)));
     }
 

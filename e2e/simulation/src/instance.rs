@@ -14,7 +14,7 @@ use jiff::SignedDuration;
 use kube::Client;
 use manager::{
     BlockingExecutor, Dependencies, Manager, PodIdentity, ProviderIdentity, Webhooks,
-    cli::{FeatureGates, IgnoredFlags, ManagerArgs, MigrationPhases, TlsArgs},
+    cli::{FeatureGates, IgnoredFlags, ManagerArgs, MigrationPhases, RequestArgs, TlsArgs},
     client::{ClientError, Clients, WorkloadClientFactory},
     fault::{CrashHook, CrashPosition},
     metrics::Metrics,
@@ -201,6 +201,7 @@ impl CrashHook for CrashPoints {
             self.network.journal.record_fault(&self.network.instance, crash);
             self.network.close();
             self.killed.notify_one();
+            self.network.journal.notify();
             return Box::pin(std::future::pending());
         }
         Box::pin(std::future::ready(()))
@@ -231,6 +232,7 @@ fn arguments(leader_elect: bool) -> ManagerArgs {
         feature_gates: FeatureGates::default(),
         sync_period: Duration::from_secs(300),
         crd_migration_phases: MigrationPhases { storage_version: false, managed_fields: false },
+        requests: RequestArgs::default(),
         tls: TlsArgs::default(),
         ignored_flags: IgnoredFlags::default(),
         telemetry: TelemetryArgs { v: 0, logging_format: LoggingFormat::Text, otlp_endpoint: None, trace_ratio: 0.0 },

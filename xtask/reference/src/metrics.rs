@@ -44,7 +44,7 @@ fn table(samples: &str) -> String {
             help = described.split_once(' ').unwrap_or_default().1;
         } else if let Some(typed) = line.strip_prefix("# TYPE ") {
             type_ = typed.split_once(' ').unwrap_or_default().1;
-        } else if let Some((name, rest)) = line.split_once('{') {
+        } else if let Some((name, rest)) = line.split_once(['{', ' ']).filter(|_| !line.starts_with('#')) {
             let labels = rest.split_once('}').unwrap_or_default().0;
             let name = if type_ == "histogram" { name.rsplit_once('_').unwrap_or_default().0 } else { name };
             let labels = labels.split("=\"").filter_map(|part| part.rsplit(['"', ',']).next());

@@ -11,21 +11,15 @@ enum Value {
     Optional,
 }
 
-const REQUESTS: &str = "the API server limits requests (API Priority and Fairness); lower the concurrency of the controllers to send fewer";
 const DIAGNOSTICS: &str = "read /metrics and /debug/state of --diagnostics-address";
 const LOG: &str = "use --v, --logging-format or the environment variable RUST_LOG";
 const EXTENSIONS: &str = "this provider does not call runtime extensions";
 
 /// Name of the flag, kind of its value, and the alternative that help and log mention.
-const FLAGS: [(&str, Value, &str); 17] = [
-    ("kube-api-qps", Value::Needed, REQUESTS),
-    ("kube-api-burst", Value::Needed, REQUESTS),
-    ("clustercache-client-qps", Value::Needed, REQUESTS),
-    ("clustercache-client-burst", Value::Needed, REQUESTS),
+const FLAGS: [(&str, Value, &str); 12] = [
     ("clustercache-concurrency", Value::Needed, "set the concurrency of the controllers"),
     ("profiler-address", Value::Needed, DIAGNOSTICS),
     ("contention-profiling", Value::Optional, DIAGNOSTICS),
-    ("tls-curve-preferences", Value::Needed, "the defaults of the TLS library apply"),
     ("etcd-client-log-level", Value::Needed, LOG),
     ("runtime-extension-client-cert-file", Value::Needed, EXTENSIONS),
     ("runtime-extension-client-key-file", Value::Needed, EXTENSIONS),

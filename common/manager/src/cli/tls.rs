@@ -13,6 +13,10 @@ pub struct TlsArgs {
     /// TLS 1.3 are always enabled [default: all supported]
     #[arg(long, env = "TLS_CIPHER_SUITES", value_delimiter = ',', value_name = "NAMES")]
     pub tls_cipher_suites: Vec<String>,
+    /// Comma-separated list of the key exchanges that they allow, by number: 23 is P-256, 24 is P-384, 29 is X25519, and
+    /// 4588 is `X25519MLKEM768`. Other numbers are ignored, but one of these must be there [default: all of these]
+    #[arg(long, env = "TLS_CURVE_PREFERENCES", value_delimiter = ',', value_name = "NUMBERS")]
+    pub tls_curve_preferences: Vec<u16>,
 }
 
 /// TLS versions, with the names of upstream's managers.

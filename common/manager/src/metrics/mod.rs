@@ -1,16 +1,18 @@
 //! Metrics of a manager. They have controller-runtime's names and labels, so that existing dashboards work.
 
+mod labels;
+mod process;
+
 use std::{
-    borrow::Cow,
     hash::Hash,
-    sync::{Arc, OnceLock},
+    sync::{OnceLock, atomic::AtomicU64},
 };
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use prometheus_client::{
-    encoding::{EncodeLabelSet, text::encode},
+    encoding::text::encode,
     metrics::{
         counter::Counter,
         family::{Family, MetricConstructor},
@@ -20,84 +22,11 @@ use prometheus_client::{
     registry::Registry,
 };
 
+use self::labels::{ApplyLabels, ClusterLabels, ExpiryLabels, ProbeLabels};
+pub use self::labels::{
+    ControllerLabel, FailureLabels, LeaseLabel, PathLabel, QueueLabels, RequestLabels, ResultLabels, WebhookLabels,
+};
 use crate::{ErrorCategory, ObjectKey, Outcome, ReconcileError};
-
-/// Label of metrics per controller.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct ControllerLabel {
-    /// Name of the controller.
-    pub controller: &'static str,
-}
-
-/// Labels of metrics per work queue. As in controller-runtime, both hold the name of the controller.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct QueueLabels {
-    /// Name of the queue.
-    pub name: &'static str,
-    /// Name of its controller.
-    pub controller: &'static str,
-}
-
-impl QueueLabels {
-    /// Returns the labels for the queue of a controller.
-    pub fn for_controller(controller: &'static str) -> Self {
-        Self { name: controller, controller }
-    }
-}
-
-/// Labels of finished reconciles.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct ResultLabels {
-    /// Name of the controller.
-    pub controller: &'static str,
-    /// `success`, `requeue`, `requeue_after` or `error`.
-    pub result: &'static str,
-}
-
-/// Labels of failed reconciles.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct FailureLabels {
-    /// Name of the controller.
-    pub controller: &'static str,
-    /// Category of the error: see [`ErrorCategory`].
-    pub category: &'static str,
-}
-
-/// Labels of API requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct RequestLabels {
-    /// HTTP method.
-    pub method: Cow<'static, str>,
-    /// HTTP status; `0` if there was no response.
-    pub code: u16,
-    /// Host of the API server.
-    pub host: Arc<str>,
-}
-
-/// Labels of webhook requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct WebhookLabels {
-    /// Path of the webhook.
-    pub webhook: Arc<str>,
-    /// HTTP status.
-    pub code: u16,
-}
-
-/// Label of metrics per lease.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct LeaseLabel {
-    /// Name of the lease.
-    pub name: &'static str,
-}
-
-/// Labels of the expiry of certificates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ExpiryLabels {
-    namespace: String,
-    /// Empty for certificates of the provider.
-    cluster: String,
-    kind: &'static str,
-}
 
 /// Last line of the `OpenMetrics` text format.
 const END: &str = "# EOF\n";
@@ -123,6 +52,8 @@ impl<L: Clone + Default + Eq + Hash, M, C: MetricConstructor<M>> Sampled for Fam
 pub struct Metrics {
     registry: Mutex<Registry>,
     sidecar: OnceLock<Source>,
+    /// Functions that set gauges.
+    updates: Mutex<Vec<Box<dyn Fn() + Send + Sync>>>,
     /// Number of finished reconciles by result.
     pub reconciles: Family<ResultLabels, Counter>,
     /// Number of failed reconciles.
@@ -147,12 +78,26 @@ pub struct Metrics {
     pub retries: Family<QueueLabels, Counter>,
     /// Time from taking a key to the end of its reconcile, in seconds.
     pub work_seconds: Histograms<QueueLabels>,
-    /// Number of requests to the management cluster.
+    /// Number of requests to API servers.
     pub requests: Family<RequestLabels, Counter>,
     /// Number of requests to webhooks.
     pub webhooks: Family<WebhookLabels, Counter>,
     /// 1 while this process holds the lease, otherwise 0.
     pub leading: Family<LeaseLabel, Gauge>,
+    /// Time for which a key was ready before its reconcile, in seconds.
+    pub(crate) queue_seconds: Histograms<QueueLabels>,
+    /// Sum of the ages of the reconciles in progress, in seconds.
+    pub(crate) unfinished_work: Family<QueueLabels, Gauge<f64, AtomicU64>>,
+    /// Age of the oldest one, in seconds.
+    pub(crate) longest_work: Family<QueueLabels, Gauge<f64, AtomicU64>>,
+    /// Number of reconciles that were delayed until the caches had earlier writes.
+    pub(crate) stale_cache_skips: Family<ControllerLabel, Counter>,
+    /// Duration of requests to webhooks, in seconds.
+    pub(crate) webhook_seconds: Histograms<PathLabel>,
+    connections: Family<ClusterLabels, Gauge>,
+    probes: Family<ProbeLabels, Counter>,
+    apply_hits: Family<ApplyLabels, Counter>,
+    apply_misses: Family<ApplyLabels, Counter>,
     expiries: Family<ExpiryLabels, Gauge>,
 }
 
@@ -165,6 +110,7 @@ impl Default for Metrics {
         let metrics = Self {
             registry: Mutex::new(Registry::default()),
             sidecar: OnceLock::new(),
+            updates: Mutex::default(),
             reconciles: Family::default(),
             errors: Family::default(),
             terminal_errors: Family::default(),
@@ -180,9 +126,19 @@ impl Default for Metrics {
             requests: Family::default(),
             webhooks: Family::default(),
             leading: Family::default(),
+            queue_seconds: Family::new_with_constructor(seconds),
+            unfinished_work: Family::default(),
+            longest_work: Family::default(),
+            stale_cache_skips: Family::default(),
+            webhook_seconds: Family::new_with_constructor(seconds),
+            connections: Family::default(),
+            probes: Family::default(),
+            apply_hits: Family::default(),
+            apply_misses: Family::default(),
             expiries: Family::default(),
         };
         metrics.register(&mut metrics.registry.lock());
+        metrics.register_cluster_api(&mut metrics.registry.lock());
         metrics
     }
 }
@@ -210,7 +166,23 @@ impl Metrics {
             "Total number of webhook requests by HTTP status code",
             self.webhooks.clone(),
         );
+        runtime.register("webhook_latency_seconds", "Duration of webhook requests", self.webhook_seconds.clone());
         let queue = registry.sub_registry_with_prefix("workqueue");
+        queue.register(
+            "queue_duration_seconds",
+            "Time for which an item waits in the work queue",
+            self.queue_seconds.clone(),
+        );
+        queue.register(
+            "unfinished_work_seconds",
+            "Sum of the ages of the items in progress",
+            self.unfinished_work.clone(),
+        );
+        queue.register(
+            "longest_running_processor_seconds",
+            "Age of the oldest item in progress",
+            self.longest_work.clone(),
+        );
         queue.register("depth", "Current depth of the work queue", self.queue_depth.clone());
         queue.register("adds", "Total number of adds handled by the work queue", self.queue_adds.clone());
         queue.register("retries", "Total number of retries handled by the work queue", self.retries.clone());
@@ -239,6 +211,62 @@ impl Metrics {
             "Unix time at which the first certificate of a kind expires, or 0 if it cannot be read",
             self.expiries.clone(),
         );
+        registry.register_collector(Box::new(process::Process));
+    }
+
+    /// Registers the metrics that Cluster API adds to those of controller-runtime.
+    fn register_cluster_api(&self, registry: &mut Registry) {
+        let capi = registry.sub_registry_with_prefix("capi");
+        capi.register("reconcile", "Total number of reconciliations by result", self.reconciles.clone());
+        capi.register("reconcile_time_seconds", "Duration of reconciliations", self.reconcile_seconds.clone());
+        capi.register(
+            "reconcile_stale_cache_skips",
+            "Total number of reconciliations that waited for the caches",
+            self.stale_cache_skips.clone(),
+        );
+        capi.register(
+            "ssa_cache_hits",
+            "Total number of applies that were not sent, because they would change nothing",
+            self.apply_hits.clone(),
+        );
+        capi.register(
+            "ssa_cache_misses",
+            "Total number of applies that may change an object",
+            self.apply_misses.clone(),
+        );
+        let cache = capi.sub_registry_with_prefix("cluster_cache");
+        cache.register(
+            "connection_up",
+            "Whether the API server of a workload cluster answers",
+            self.connections.clone(),
+        );
+        cache.register("healthcheck", "The same: a single failure ends a connection", self.connections.clone());
+        cache.register("healthchecks", "Total number of probes of a workload cluster by result", self.probes.clone());
+    }
+
+    /// Records whether a workload cluster has answered. `None` removes its metrics.
+    pub(crate) fn record_probe(&self, cluster: &ObjectKey, has_answered: Option<bool>) {
+        let cluster =
+            ClusterLabels { cluster_name: cluster.name.clone(), cluster_namespace: cluster.namespace.clone() };
+        let probe = |is_up| ProbeLabels { status: if is_up { "success" } else { "error" }, cluster: cluster.clone() };
+        if let Some(is_up) = has_answered {
+            self.connections.get_or_create(&cluster).set(is_up.into());
+            self.probes.get_or_create(&probe(is_up)).inc();
+        } else {
+            self.connections.remove(&cluster);
+            self.probes.remove(&probe(true));
+            self.probes.remove(&probe(false));
+        }
+    }
+
+    /// Counts a decision whether an object of a kind must be applied.
+    pub fn record_apply(&self, controller: &'static str, kind: &str, is_needed: bool) {
+        let counters = if is_needed { &self.apply_misses } else { &self.apply_hits };
+        counters.get_or_create(&ApplyLabels { kind: kind.to_owned(), controller }).inc();
+    }
+
+    pub(crate) fn before_scrape(&self, update: impl Fn() + Send + Sync + 'static) {
+        self.updates.lock().push(Box::new(update));
     }
 
     /// Sets the time at which the certificates of a kind expire. `None` removes it.
@@ -256,6 +284,7 @@ impl Metrics {
         let Self {
             registry: _,
             sidecar: _,
+            updates: _,
             reconciles,
             errors,
             terminal_errors,
@@ -271,13 +300,25 @@ impl Metrics {
             requests,
             webhooks,
             leading,
+            queue_seconds,
+            unfinished_work,
+            longest_work,
+            stale_cache_skips,
+            webhook_seconds,
+            connections,
+            probes,
+            apply_hits,
+            apply_misses,
             expiries,
         } = &metrics;
         let of_controllers: [&dyn Sampled; 8] =
             [reconciles, errors, terminal_errors, failures, reconcile_seconds, active_workers, max_workers, panics];
         let others: [&dyn Sampled; 8] =
             [queue_depth, queue_adds, retries, work_seconds, requests, webhooks, leading, expiries];
-        of_controllers.iter().chain(&others).for_each(|family| family.add_sample());
+        let of_work: [&dyn Sampled; 5] =
+            [queue_seconds, unfinished_work, longest_work, stale_cache_skips, webhook_seconds];
+        let of_clusters: [&dyn Sampled; 4] = [connections, probes, apply_hits, apply_misses];
+        of_controllers.iter().chain(&others).chain(&of_work).chain(&of_clusters).for_each(|family| family.add_sample());
         metrics.render()
     }
 
@@ -333,6 +374,7 @@ impl Metrics {
 
     /// Returns the metrics of this process in the `OpenMetrics` text format.
     pub fn render(&self) -> String {
+        self.updates.lock().iter().for_each(|update| update());
         let mut text = String::new();
         // Writing to a String cannot fail.
         let _ = encode(&mut text, &self.registry.lock());

@@ -187,6 +187,14 @@ mod tests {
     }
 
     #[test]
+    fn exports_the_expiry_of_the_certificate_of_webhooks() {
+        let (metrics, now) = (Arc::new(Metrics::default()), Timestamp::UNIX_EPOCH);
+        let pair = crypto::pki::generate_ca("a", crypto::pki::EncryptionAlgorithm::EcdsaP256, 1, now).unwrap();
+        Certificate::of_webhooks(&metrics, "n").set(pair.certificate.as_bytes(), pair.key.as_bytes()).unwrap();
+        assert!(metrics.render().contains(r#"{namespace="n",cluster="",kind="Webhook"} 86400"#));
+    }
+
+    #[test]
     fn keeps_old_certificate_when_new_key_does_not_match() {
         let generated = |_| rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         let (one, other) = (generated(1), generated(2));

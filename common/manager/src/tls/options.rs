@@ -28,6 +28,8 @@ impl TlsOptions {
         if names(args).next().is_some() {
             provider.cipher_suites.retain(|suite| is_tls13(suite) || names(args).any(|name| name == name_of(suite)));
         }
+        let curves = &args.tls_curve_preferences;
+        provider.kx_groups.retain(|group| curves.is_empty() || curves.contains(&group.name().into()));
         let has_tls12 = !provider.cipher_suites.iter().all(is_tls13);
         let versions = match args.tls_min_version {
             TlsVersion::Tls12 if has_tls12 => BOTH,
@@ -37,6 +39,9 @@ impl TlsOptions {
     }
 
     pub(super) fn config(&self, certificate: Arc<dyn ResolvesServerCert>) -> Result<ServerConfig, rustls::Error> {
+        if self.provider.kx_groups.is_empty() {
+            return Err(rustls::Error::General("--tls-curve-preferences must have 23, 24, 29 or 4588".to_owned()));
+        }
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider));
         Ok(builder.with_protocol_versions(self.versions)?.with_no_client_auth().with_cert_resolver(certificate))
     }
@@ -68,7 +73,23 @@ mod tests {
     const STRONG: &str = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
 
     fn args(version: TlsVersion, suites: &[&str]) -> TlsArgs {
-        TlsArgs { tls_min_version: version, tls_cipher_suites: suites.iter().map(ToString::to_string).collect() }
+        TlsArgs {
+            tls_min_version: version,
+            tls_cipher_suites: suites.iter().map(ToString::to_string).collect(),
+            ..TlsArgs::default()
+        }
+    }
+
+    #[test]
+    fn allows_only_the_listed_key_exchanges() {
+        let of = |curves: &[u16]| {
+            let options = TlsOptions::new(&TlsArgs { tls_curve_preferences: curves.to_vec(), ..TlsArgs::default() });
+            let config = options.config(Arc::new(crate::tls::Certificate::default())).map_err(|it| it.to_string())?;
+            Ok::<Vec<u16>, String>(config.crypto_provider().kx_groups.iter().map(|group| group.name().into()).collect())
+        };
+        assert_eq!(of(&[25, 24]), Ok(vec![24]));
+        assert!([23, 24, 29, 4588].iter().all(|curve| of(&[]).unwrap().contains(curve)));
+        assert!(of(&[25]).unwrap_err().contains("--tls-curve-preferences"));
     }
 
     #[test]

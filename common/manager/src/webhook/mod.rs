@@ -23,7 +23,7 @@ use tower_http::{catch_panic::CatchPanicLayer, timeout::TimeoutLayer};
 pub use admission::{FieldError, Operation, Request};
 pub(crate) use certificate_manager::{CertificateManager, WebhookInstallation};
 
-use crate::metrics::{Metrics, WebhookLabels};
+use crate::metrics::{Metrics, PathLabel, WebhookLabels};
 
 /// Timeout of a response. The API server's own timeout is 10 seconds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -120,8 +120,11 @@ fn handler(limit: usize, handle: impl Fn(&[u8]) -> Response + Clone + Send + Syn
 
 async fn count(metrics: Arc<Metrics>, request: HttpRequest, next: Next) -> Response {
     let path = request.extensions().get::<MatchedPath>().map(|path| Arc::from(path.as_str()));
+    let started = tokio::time::Instant::now();
     let answer = next.run(request).await;
     if let Some(webhook) = path {
+        let label = PathLabel { webhook: Arc::clone(&webhook) };
+        metrics.webhook_seconds.get_or_create(&label).observe(started.elapsed().as_secs_f64());
         metrics.webhooks.get_or_create(&WebhookLabels { webhook, code: answer.status().as_u16() }).inc();
     }
     answer

@@ -1,13 +1,22 @@
 //! Timeouts of the clients, and their errors for responses of an overloaded server, over real connections.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::{Router, http::StatusCode, routing::get};
+use clap::Parser;
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::{Api, Config};
-use manager::{ErrorCategory, ReconcileError, client};
+use kube::{Api, Client, Config};
+use manager::{ErrorCategory, ReconcileError, cli::RequestArgs, client, metrics::Metrics};
 
 async fn refusing(code: StatusCode, wait: &'static str) -> ReconcileError {
+    get_from(clients(code, wait, &client::Requests::default()).await.call).await
+}
+
+async fn get_from(client: Client) -> ReconcileError {
+    Api::<ConfigMap>::namespaced(client, "ns").get("a").await.unwrap_err().into()
+}
+
+async fn clients(code: StatusCode, wait: &'static str, requests: &client::Requests) -> client::Clients {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let answer = move || async move { (code, [("retry-after", wait)], "Too many requests, please try again later.\n") };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -15,9 +24,7 @@ async fn refusing(code: StatusCode, wait: &'static str) -> ReconcileError {
     let server = axum::serve(listener, Router::new().fallback(get(answer)));
     tokio::spawn(async move { server.await });
     let config = Config::new(format!("http://{address}").parse().unwrap());
-    let clients = client::clients(config, "test/1", None).unwrap();
-    let api: Api<ConfigMap> = Api::namespaced(clients.call, "ns");
-    api.get("a").await.unwrap_err().into()
+    client::clients(config, "test/1", requests).unwrap()
 }
 
 #[tokio::test]
@@ -29,4 +36,24 @@ async fn honors_retry_after_header() {
     assert_eq!(error.category, ErrorCategory::Throttled(Duration::from_secs(3)));
     let error = refusing(StatusCode::INTERNAL_SERVER_ERROR, "3").await;
     assert_eq!(error.category, ErrorCategory::Transient);
+}
+
+#[tokio::test]
+async fn sends_no_more_requests_than_the_flags_allow() {
+    #[derive(Parser)]
+    struct Flags {
+        #[command(flatten)]
+        requests: RequestArgs,
+    }
+    let flags = Flags::parse_from(["manager", "--kube-api-qps=0.001", "--kube-api-burst=2"]);
+    let metrics = Arc::new(Metrics::default());
+    let requests = client::Requests { metrics: Some(Arc::clone(&metrics)), limit: flags.requests.of_management() };
+    let clients = clients(StatusCode::FORBIDDEN, "0", &requests).await;
+    for (client, is_sent) in
+        [(&clients.call, true), (&clients.call, true), (&clients.call, false), (&clients.stream, true)]
+    {
+        let error = get_from(client.clone()).await.to_string();
+        assert_eq!(error.contains("--kube-api-qps"), !is_sent, "{error}");
+    }
+    assert!(metrics.render().lines().any(|line| line.contains(r#"code="403""#) && line.ends_with(" 3")));
 }

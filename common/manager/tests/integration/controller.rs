@@ -98,7 +98,7 @@ pub fn manager_with(flags: &[&str], change: impl FnOnce(Dependencies) -> Depende
         client_factory: Arc::new(move || Ok(own.clone())),
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom),
-        workload_client_factory: client::workload_client_factory("test"),
+        workload_client_factory: client::workload_client_factory("test", client::Requests::default()),
         blocking_executor: BlockingExecutor::default(),
         crashes: None,
         metrics: Arc::default(),

@@ -29,6 +29,10 @@ fn cluster() -> ObjectKey {
 
 /// Returns the connections of a manager whose management cluster has a kubeconfig with this server.
 fn clusters(server: &str, factory: Option<WorkloadClientFactory>) -> WorkloadClusters {
+    manager(server, factory).workload()
+}
+
+fn manager(server: &str, factory: Option<WorkloadClientFactory>) -> manager::Manager {
     let (manager, mut management) = manager_with(&[], |default| Dependencies {
         workload_client_factory: factory.unwrap_or(default.workload_client_factory),
         ..default
@@ -44,7 +48,7 @@ fn clusters(server: &str, factory: Option<WorkloadClientFactory>) -> WorkloadClu
             request.json(&secret);
         }
     });
-    manager.workload()
+    manager
 }
 
 /// Returns the connections to a cluster that answers after a delay, and a value that lives as long as its client.
@@ -85,6 +89,19 @@ async fn drops_the_client_of_a_cluster_that_is_not_used() {
     }
     sleep(Duration::from_secs(30 * 60)).await;
     assert!(client.upgrade().is_none());
+}
+
+#[tokio::test]
+async fn exports_that_a_cluster_is_unreachable_until_it_is_forgotten() {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let manager = manager(&format!("http://{closed}"), None);
+    assert!(manager.workload().connect(&cluster()).await.is_err());
+    let (text, labels) = (manager.metrics().render(), r#"cluster_name="c",cluster_namespace="ns"}"#);
+    assert!(text.contains(&format!("capi_cluster_cache_connection_up{{{labels} 0")), "{text}");
+    assert!(text.contains(&format!(r#"capi_cluster_cache_healthchecks_total{{status="error",{labels} 1"#)), "{text}");
+    manager.workload().forget(&cluster());
+    assert!(!manager.metrics().render().contains(labels));
 }
 
 #[tokio::test]
