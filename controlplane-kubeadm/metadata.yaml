@@ -5,7 +5,13 @@ releaseSeries:
 - major: 100
   minor: 14
   contract: v1beta2
+- major: 0
+  minor: 1
+  contract: v1beta2
 # Series of Cluster API's own provider. clusterctl replaces an installed provider only if its series is listed.
+- major: 1
+  minor: 15
+  contract: v1beta2
 - major: 1
   minor: 14
   contract: v1beta2
