@@ -10,7 +10,7 @@ use k8s_openapi::{
 };
 use kube::{
     Api, Client, ResourceExt,
-    api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, Patch, PatchParams, Preconditions},
+    api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Preconditions},
     core::Version,
 };
 use manager::{ErrorCategory, ObjectKey, ReconcileError, clock::Clock};
@@ -192,17 +192,28 @@ impl ExternalObjects {
             Err(error) => Err(error.into()),
         }
     }
+}
 
-    /// Returns the names of the cluster's `MachinePools`; empty if the kind is not installed.
-    pub async fn machine_pools(&self, cluster: &ObjectKey) -> Result<Vec<String>, ReconcileError> {
-        let kind = GroupVersionKind::gvk(cluster_api::v1beta2::GROUP, "v1beta2", "MachinePool");
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &cluster.namespace, &ApiResource::from_gvk(&kind));
-        let selector = format!("{}={}", cluster_api::labels::CLUSTER_NAME, cluster.name);
-        match api.list_metadata(&kube::api::ListParams::default().labels(&selector)).await {
-            Ok(pools) => Ok(pools.items.iter().map(ResourceExt::name_any).collect()),
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
-            Err(error) => Err(error.into()),
-        }
+/// Returns the API of a kind of core Cluster API that is only read now and then.
+pub fn core_api(client: &Client, kind: &str, namespace: &str) -> Api<DynamicObject> {
+    let kind = GroupVersionKind::gvk(cluster_api::v1beta2::GROUP, "v1beta2", kind);
+    Api::namespaced_with(client.clone(), namespace, &ApiResource::from_gvk(&kind))
+}
+
+/// Returns a cluster's objects of such a kind; none if the kind is not installed.
+pub async fn of_cluster(
+    client: &Client,
+    kind: &str,
+    cluster: &ObjectKey,
+) -> Result<Vec<DynamicObject>, ReconcileError> {
+    let selected = ListParams::default().labels(&format!("{}={}", cluster_api::labels::CLUSTER_NAME, cluster.name));
+    match core_api(client, kind, &cluster.namespace).list(&selected).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
+        listed => Ok(listed?.items),
     }
+}
+
+/// Returns the names of a cluster's `MachinePools`.
+pub async fn machine_pools(client: &Client, cluster: &ObjectKey) -> Result<Vec<String>, ReconcileError> {
+    Ok(of_cluster(client, "MachinePool", cluster).await?.iter().map(ResourceExt::name_any).collect())
 }

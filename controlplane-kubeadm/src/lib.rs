@@ -92,8 +92,8 @@ pub fn register(
     pods: Arc<dyn PodConnector>,
     machines: Arc<dyn MachineConnector>,
 ) {
-    let caches = controlplane::register(manager, settings, pods, machines);
-    rotation::register(manager, &caches, settings.etcd);
+    let caches = controlplane::register(manager, settings, Arc::clone(&pods), machines);
+    rotation::register(manager, &caches, pods, settings.etcd);
     let webhooks = webhooks::routes(manager, caches.control_planes, caches.clusters);
     manager.webhooks(webhooks);
 }

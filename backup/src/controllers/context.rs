@@ -175,9 +175,7 @@ impl Context {
         } else {
             etcd::issue_client(&authority, self.clock.now()).map_err(|error| invalid(&error))?
         };
-        let tls =
-            etcd::client_config(authority.certificate.as_bytes(), client.certificate.as_bytes(), client.key.as_bytes());
-        Ok(ConnectOptions { tls: tls.map_err(|error| invalid(&error))?, timeouts: EtcdTimeouts::default() })
+        ConnectOptions::new(&authority, &client, EtcdTimeouts::default()).map_err(|error| invalid(&error))
     }
 
     /// Waits for the next full second and returns it. Names of files have no finer time.

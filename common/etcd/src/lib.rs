@@ -18,7 +18,7 @@ use cluster_api::version::Version;
 pub use self::{
     client::EtcdClient,
     data::SnapshotStream,
-    tls::{TlsError, client_config, connect_tls, connect_unverified, issue_client, peer_certificate},
+    tls::{TlsError, client_config, connect_tls, connect_unverified, issue_client},
 };
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, unused_qualifications)]

@@ -18,7 +18,7 @@ use rustls::{
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 
-use crate::ConnectOptions;
+use crate::{ConnectOptions, EtcdTimeouts};
 
 /// Why certificates cannot be used. Messages never contain their content.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +55,15 @@ pub fn issue_client(authority: &KeyPair, now: Timestamp) -> Result<KeyPair, pki:
     pki::issue(authority, &leaf, EncryptionAlgorithm::EcdsaP256, now)
 }
 
+impl ConnectOptions {
+    /// Trusts the certificates of `authority`, and presents `client`.
+    pub fn new(authority: &KeyPair, client: &KeyPair, timeouts: EtcdTimeouts) -> Result<Self, TlsError> {
+        let tls =
+            client_config(authority.certificate.as_bytes(), client.certificate.as_bytes(), client.key.as_bytes())?;
+        Ok(Self { tls, timeouts })
+    }
+}
+
 /// Performs the handshake with a server that has a certificate of the etcd CA, and offers it these protocols.
 pub async fn connect_tls<S>(stream: S, options: &ConnectOptions, protocols: &[&str]) -> Result<TlsStream<S>, TlsError>
 where
@@ -80,15 +89,6 @@ fn provider() -> Arc<CryptoProvider> {
 fn certificates(pem: &[u8], what: &'static str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     parsed.ok().filter(|chain| !chain.is_empty()).ok_or(TlsError::Pem(what))
-}
-
-/// Returns the certificate that a server presents, as PEM. Its issuer is not verified, because only its dates are read
-/// and nothing is sent to the server.
-pub async fn peer_certificate<S>(stream: S, name: &str) -> Result<String, TlsError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    Ok(connect_unverified(stream, name, None, &[]).await?.0)
 }
 
 /// Performs a handshake with any server, for a probe that sends no secret. Returns its certificate as PEM.

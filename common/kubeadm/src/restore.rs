@@ -48,9 +48,9 @@ pub fn with_receiver(spec: &KubeadmConfigSpec, protocol: &str) -> KubeadmConfigS
     let (path, content) = (RECEIVER_PATH.to_owned(), RECEIVER.to_owned());
     spec.files.push(File { path, content, permissions: "0700".to_owned(), ..File::default() });
 
+    let port = spec.bind_port();
     let init = spec.init_configuration.get_or_insert_default();
     init.skip_phases.extend(SKIPPED_PHASES.map(str::to_owned));
-    let port = init.local_api_endpoint.as_ref().and_then(|endpoint| endpoint.bind_port).unwrap_or(6443);
     let ignored = &mut init.node_registration.get_or_insert_default().ignore_preflight_errors;
     // kubeadm refuses `all` together with other names.
     if !ignored.iter().any(|name| name.eq_ignore_ascii_case("all")) {

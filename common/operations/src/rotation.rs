@@ -175,6 +175,11 @@ impl CredentialRotation {
         conditions::get(&self.status.as_ref()?.conditions, conditions::types::READY)
     }
 
+    /// Returns the condition `Ready`, unless it reports the end of the rotation.
+    pub fn unfinished(&self) -> Option<&Condition> {
+        self.ready().filter(|ready| ![reason::COMPLETED, reason::ABORTED].contains(&ready.reason.as_str()))
+    }
+
     /// Returns the CRD.
     pub fn definition() -> Value {
         Definition::new(&Self::crd()).contracts(&[]).into_value()

@@ -52,6 +52,8 @@ pub struct DesiredState {
     pub rollout_after: Option<Timestamp>,
     /// Machines are replaced this many days before their certificates expire.
     pub rollout_before_days: Option<i64>,
+    /// Machines with a lower revision of the credentials are replaced. Only a rotation sets it.
+    pub credentials_revision: Option<i64>,
     /// Machines that may exist in addition to `replicas` during a rollout.
     pub max_surge: usize,
     /// Limits for remediation.
@@ -89,6 +91,7 @@ impl DesiredState {
             config: spec.kubeadm_config_spec.clone().unwrap_or_default(),
             rollout_after: rollout.after.as_ref().map(|after| after.0),
             rollout_before_days: before.map(i64::from),
+            credentials_revision: None,
             max_surge: rollout.max_surge().and_then(|surge| usize::try_from(surge).ok()).unwrap_or(0),
             remediation_limits: remediation_limits(spec.remediation.as_ref()),
             naming: naming.filter(|template| !template.is_empty()).unwrap_or_else(|| DEFAULT_NAMING.to_owned()),
@@ -195,6 +198,7 @@ pub(crate) mod tests {
             },
             rollout_after: None,
             rollout_before_days: None,
+            credentials_revision: None,
             max_surge: 1,
             remediation_limits: RemediationLimits {
                 limit: None,

@@ -6,14 +6,12 @@ use cluster_api::{conditions::ConditionUpdate, labels::CERTIFICATES_EXPIRY};
 use crypto::pki;
 use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use kube::ResourceExt;
-use kubeadm::{kubeconfig, pki::Purpose};
-use manager::{ObjectKey, ReconcileError, metrics::Metrics, workload::WorkloadClient};
+use k8s_openapi::api::{certificates::v1::CertificateSigningRequest, core::v1::Secret};
+use kube::{Api, ResourceExt, api::ListParams};
+use kubeadm::{api::v1beta2::KubeadmConfig, kubeconfig, pki::Purpose};
+use manager::{ObjectKey, ReconcileError, metrics::Metrics, secrets::text, workload::WorkloadClient};
 
-use super::{
-    ControlPlaneReconciler,
-    observe::{ManagementState, WorkloadInspection},
-};
+use super::{ControlPlaneReconciler, desired_state::DesiredState, observe::ManagementState};
 use crate::{
     api::names::condition,
     workload::probe::{PARALLEL, Request, Server},
@@ -24,6 +22,8 @@ const DAY: SignedDuration = SignedDuration::from_hours(24);
 const RETRY: SignedDuration = SignedDuration::from_mins(30);
 /// Time limit for reading all kubelets, which delays the reconcile.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Time in which a kubelet gets the client certificate that it has requested.
+const SIGNING: SignedDuration = SignedDuration::from_hours(1);
 
 /// A kind of certificates: its name in the metric, the days of warning, and the cure.
 type Kind = (&'static str, i32, &'static str);
@@ -36,7 +36,9 @@ const ETCD_CLIENT: Kind = ("EtcdClient", 60, "renew it, and roll out the control
 const KUBECONFIG: Kind = ("Kubeconfig", 60, "renew it");
 const API_SERVER: Kind = ("APIServer", 60, "replace the Machine");
 const KUBELET: Kind = ("Kubelet", 60, "replace its Machine");
-const KINDS: [Kind; 7] = [CLUSTER_CA, ETCD_CA, FRONT_PROXY_CA, ETCD_CLIENT, KUBECONFIG, API_SERVER, KUBELET];
+const KUBELET_CLIENT: Kind = ("KubeletClient", 60, "find out why with `kubectl describe csr` in the cluster");
+const KINDS: [Kind; 8] =
+    [CLUSTER_CA, ETCD_CA, FRONT_PROXY_CA, ETCD_CLIENT, KUBECONFIG, API_SERVER, KUBELET, KUBELET_CLIENT];
 
 #[derive(Clone, Debug)]
 pub struct Certificate {
@@ -47,8 +49,14 @@ pub struct Certificate {
     validity: Option<(Timestamp, Timestamp)>,
 }
 
-/// The time of a reading, and the serving certificates that the cluster CA had issued.
-pub type Kubelets = (Timestamp, Vec<Certificate>);
+/// What was read of the certificates of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Readings {
+    /// The resource versions of its Secrets, and their certificates.
+    secrets: (Vec<Option<String>>, Vec<Certificate>),
+    /// The time at which its kubelets were read, and their certificates.
+    kubelets: Option<(Timestamp, Vec<Certificate>)>,
+}
 
 impl Certificate {
     fn all_in(kind: Kind, holder: &str, bundle: &str) -> Vec<Self> {
@@ -61,10 +69,8 @@ impl Certificate {
         self.validity.map_or(Timestamp::UNIX_EPOCH, |(_, end)| end)
     }
 
-    /// One with a short life is reported in its last third.
     fn is_due(&self, now: Timestamp) -> bool {
-        self.validity
-            .is_none_or(|(from, end)| end.duration_since(now) < (DAY * self.kind.1).min(end.duration_since(from) / 3))
+        self.validity.is_none_or(|validity| pki::ends_soon(validity, self.kind.1, now))
     }
 }
 
@@ -84,6 +90,9 @@ fn report(certificates: &[Certificate], now: Timestamp) -> Option<ConditionUpdat
         ((kind, _, cure), Some((_, end))) => {
             format!("* {kind} of {} expires on {}: {cure}", it.holder, end.strftime("%Y-%m-%d"))
         }
+        ((kind, _, cure), None) if it.kind == KUBELET_CLIENT => {
+            format!("* {kind} of {} is not renewed: {cure}", it.holder)
+        }
         ((kind, ..), None) => format!("* {kind} of {} cannot be read", it.holder),
     };
     let mut lines: Vec<_> = due.iter().take(LISTED).map(line).collect();
@@ -92,70 +101,107 @@ fn report(certificates: &[Certificate], now: Timestamp) -> Option<ConditionUpdat
 }
 
 impl ControlPlaneReconciler {
-    /// Exports the dates, and returns the condition if a certificate is due.
+    /// Exports the dates, and returns the condition if a certificate is due. Kubelets are read only through `idle`, the
+    /// client of a cluster that can wait for that.
     pub(super) async fn check_expiry(
         &self,
         key: &ObjectKey,
         observed: &ManagementState,
-        inspection: &WorkloadInspection,
+        idle: Option<&WorkloadClient>,
     ) -> Result<Option<ConditionUpdate>, ReconcileError> {
-        let (desired, now, mut found, mut authority) = (&observed.desired, observed.now, Vec::new(), String::new());
-        for purpose in Purpose::for_control_plane(!desired.has_managed_etcd()) {
-            let kind = match purpose {
-                Purpose::ClusterCa => CLUSTER_CA,
-                Purpose::EtcdCa => ETCD_CA,
-                Purpose::FrontProxyCa => FRONT_PROXY_CA,
-                Purpose::ApiServerEtcdClient => ETCD_CLIENT,
-                Purpose::ServiceAccount => continue,
-            };
-            let name = purpose.secret_name(&desired.cluster);
-            let Some(text) = self.secrets.text(desired, &name, "tls.crt").await? else { continue };
-            found.extend(Certificate::all_in(kind, &format!("Secret {name}"), &text));
-            authority = if purpose == Purpose::ClusterCa { text } else { authority };
+        let (desired, now, cluster) = (&observed.desired, observed.now, ObjectKey::of(&*observed.cluster));
+        let mut readings = self.retained.lock().get(key).map(|it| it.certificates.clone()).unwrap_or_default();
+        let mut secrets = Vec::new();
+        for (kind, name) in secret_names(desired) {
+            secrets.extend(self.secrets.get(desired, &name).await?.map(|secret| (kind, secret)));
         }
-        let name = kubeconfig::secret_name(&desired.cluster);
-        for text in
-            kubeconfig::client_certificates(&self.secrets.text(desired, &name, "value").await?.unwrap_or_default())
-        {
-            found.extend(Certificate::all_in(KUBECONFIG, &format!("Secret {name}"), &text));
+        let versions: Vec<_> = secrets.iter().map(|(_, secret)| secret.resource_version()).collect();
+        if versions != readings.secrets.0 {
+            readings.secrets = (versions, secrets.iter().flat_map(|(kind, secret)| of_secret(*kind, secret)).collect());
         }
-        for (machine, config) in &observed.configs {
-            let Some(end) = config.annotations().get(CERTIFICATES_EXPIRY) else { continue };
-            let days = config.spec.0.cluster_configuration.as_ref().and_then(|it| it.certificate_validity_period_days);
-            let life = DAY * days.unwrap_or(pki::CERTIFICATE_DAYS);
-            let validity = end.parse().ok().and_then(|end: Timestamp| Some((end.checked_sub(life).ok()?, end)));
-            found.push(Certificate { kind: API_SERVER, holder: format!("Machine {machine}"), validity });
-        }
-        let cluster = ObjectKey::of(&*observed.cluster);
-        let mut kubelets = self.retained.lock().get(key).and_then(|retained| retained.kubelets.clone());
-        let is_current = |(time, read): &Kubelets| {
+        let is_current = readings.kubelets.as_ref().is_some_and(|(time, read)| {
             now.duration_since(*time) < if read.iter().any(|it| it.is_due(now)) { RETRY } else { DAY }
-        };
+        });
         let is_new = observed.cluster.creation_timestamp().is_none_or(|time| now.duration_since(time.0) < DAY);
-        let client = inspection.client.as_ref().filter(|_| inspection.workload.is_ok());
-        if let Some(client) = client.filter(|_| !is_new && !kubelets.as_ref().is_some_and(is_current)) {
-            let read = tokio::time::timeout(TIMEOUT, read_kubelets(client, &authority)).await.ok().flatten();
-            kubelets = Some((now, read.unwrap_or_else(|| Certificate::all_in(KUBELET, "the Nodes", ""))));
+        let authority = secrets.iter().find(|(kind, _)| *kind == CLUSTER_CA);
+        if let Some((client, (_, authority))) = idle.zip(authority).filter(|_| !is_new && !is_current) {
+            let authority = text(authority, "tls.crt");
+            let read = tokio::time::timeout(TIMEOUT, self.read_kubelets(client, &authority, now)).await.ok().flatten();
+            readings.kubelets = Some((now, read.unwrap_or_else(|| Certificate::all_in(KUBELET, "the Nodes", ""))));
         }
-        found.extend(kubelets.iter().flat_map(|(_, read)| read.clone()));
+        let mut found = readings.secrets.1.clone();
+        found.extend(observed.configs.iter().filter_map(|(machine, config)| of_machine(machine, config)));
+        found.extend(readings.kubelets.iter().flat_map(|(_, read)| read.clone()));
         export(&self.metrics, &cluster, &found);
         let mut retained = self.retained.lock();
         let retained = retained.entry(key.clone()).or_default();
-        (retained.kubelets, retained.cluster) = (kubelets, Some(cluster));
+        (retained.certificates, retained.cluster) = (readings, Some(cluster));
         Ok(report(&found, now))
+    }
+
+    /// Nothing verifies a serving certificate that a kubelet has signed itself.
+    async fn read_kubelets(
+        &self,
+        client: &WorkloadClient,
+        authority: &str,
+        now: Timestamp,
+    ) -> Option<Vec<Certificate>> {
+        let read = |server: Server| async move {
+            match self.actor.pods.ask(client, &server, None, Request::Nothing).await.map(|answer| answer.certificate) {
+                Ok(certificate) if !pki::is_issued_by(&certificate, authority) => Vec::new(),
+                presented => {
+                    Certificate::all_in(KUBELET, &format!("Node {}", server.node), &presented.unwrap_or_default())
+                }
+            }
+        };
+        let servers = Server::kubelets(client).await.ok()?;
+        let nodes: Vec<_> = servers.iter().map(|server| server.node.clone()).collect();
+        let mut found = stream::iter(servers).map(read).buffered(PARALLEL).concat().await;
+        let of_kubelets = ListParams::default().fields("spec.signerName=kubernetes.io/kube-apiserver-client-kubelet");
+        let requests = Api::all(client.client().clone()).list(&of_kubelets).await.ok()?;
+        found.extend(nodes.iter().filter_map(|node| not_renewed(node, &requests.items, now)));
+        Some(found)
     }
 }
 
-/// Nothing verifies a certificate that a kubelet has signed itself.
-async fn read_kubelets(client: &WorkloadClient, authority: &str) -> Option<Vec<Certificate>> {
-    let read = |server: Server| async move {
-        let presented = server.ask(client, None, Request::Nothing).await.map(|answer| answer.certificate);
-        match presented {
-            Ok(certificate) if !pki::is_issued_by(&certificate, authority) => Vec::new(),
-            _ => Certificate::all_in(KUBELET, &format!("Node {}", server.node), &presented.unwrap_or_default()),
-        }
+fn secret_names(desired: &DesiredState) -> Vec<(Kind, String)> {
+    let named = Purpose::for_control_plane(!desired.has_managed_etcd()).into_iter().filter_map(|purpose| {
+        let kind = match purpose {
+            Purpose::ClusterCa => CLUSTER_CA,
+            Purpose::EtcdCa => ETCD_CA,
+            Purpose::FrontProxyCa => FRONT_PROXY_CA,
+            Purpose::ApiServerEtcdClient => ETCD_CLIENT,
+            Purpose::ServiceAccount => return None,
+        };
+        Some((kind, purpose.secret_name(&desired.cluster)))
+    });
+    named.chain([(KUBECONFIG, kubeconfig::secret_name(&desired.cluster))]).collect()
+}
+
+fn of_secret(kind: Kind, secret: &Secret) -> Vec<Certificate> {
+    let holder = format!("Secret {}", secret.name_any());
+    let bundles = match kind {
+        KUBECONFIG => kubeconfig::client_certificates(&text(secret, "value")),
+        _ => vec![text(secret, "tls.crt")],
     };
-    Some(stream::iter(Server::kubelets(client).await.ok()?).map(read).buffered(PARALLEL).concat().await)
+    bundles.iter().flat_map(|bundle| Certificate::all_in(kind, &holder, bundle)).collect()
+}
+
+fn of_machine(machine: &str, config: &KubeadmConfig) -> Option<Certificate> {
+    let end = config.annotations().get(CERTIFICATES_EXPIRY)?;
+    let days = config.spec.0.cluster_configuration.as_ref().and_then(|it| it.certificate_validity_period_days);
+    let life = DAY * days.unwrap_or(pki::CERTIFICATE_DAYS);
+    let validity = end.parse().ok().and_then(|end: Timestamp| Some((end.checked_sub(life).ok()?, end)));
+    Some(Certificate { kind: API_SERVER, holder: format!("Machine {machine}"), validity })
+}
+
+/// A kubelet asks again and again until one of its requests is signed.
+fn not_renewed(node: &str, requests: &[CertificateSigningRequest], now: Timestamp) -> Option<Certificate> {
+    let user = format!("system:node:{node}");
+    let own: Vec<_> = requests.iter().filter(|it| it.spec.username.as_ref() == Some(&user)).collect();
+    let is_signed = own.iter().any(|it| it.status.as_ref().is_some_and(|status| status.certificate.is_some()));
+    let waits = own.iter().filter_map(|it| it.creation_timestamp()).any(|time| now.duration_since(time.0) > SIGNING);
+    (waits && !is_signed).then(|| Certificate { kind: KUBELET_CLIENT, holder: format!("Node {node}"), validity: None })
 }
 
 #[cfg(test)]
@@ -173,6 +219,20 @@ mod tests {
             [first_day(CLUSTER_CA, 3650), first_day(KUBELET, 365), first_day(KUBECONFIG, 30)],
             [3286, 306, 21].map(Some)
         );
+    }
+
+    #[test]
+    fn reports_a_kubelet_until_a_request_is_signed() {
+        let request = |status| {
+            let spec = serde_json::json!({"request": "", "signerName": "", "username": "system:node:n"});
+            let metadata = serde_json::json!({"creationTimestamp": "1970-01-01T00:00:00Z"});
+            serde_json::from_value(serde_json::json!({"metadata": metadata, "spec": spec, "status": status})).unwrap()
+        };
+        let requests = [serde_json::json!({}), serde_json::json!({"certificate": "YQ=="})].map(request);
+        let is_reported =
+            |node, count, age| not_renewed(node, &requests[..count], Timestamp::UNIX_EPOCH + age).is_some();
+        assert!(is_reported("n", 1, DAY));
+        assert!(!is_reported("n", 1, SIGNING) && !is_reported("n", 2, DAY) && !is_reported("other", 1, DAY));
     }
 
     #[test]

@@ -33,12 +33,6 @@ use manager::{
 use parking_lot::Mutex;
 
 pub use self::{act::EFFECTS, status::events::EVENTS};
-pub(crate) use self::{
-    act::bind_port,
-    desired_state::DesiredState,
-    observe::{BY_CLUSTER, Caches, boot_revision, control_plane_of_cluster},
-    watches::register,
-};
 use self::{
     act::{
         Actor,
@@ -50,12 +44,18 @@ use self::{
     requeue::{DELETION_POLL, REQUEUE_AFTER_STEP},
     status::{events, report::ReconcileReport},
 };
+pub(crate) use self::{
+    desired_state::DesiredState,
+    health::aggregate::join_names,
+    observe::{BY_CLUSTER, Caches, compare::boot_revision, control_plane_of_cluster},
+    watches::register,
+};
 use crate::{
     api::{
         names::{FINALIZER, condition::CERTIFICATES},
         v1beta2::KubeadmControlPlane,
     },
-    external_objects::ExternalObjects,
+    external_objects::{ExternalObjects, machine_pools},
     workload::{MachineConnector, WorkloadWatcher},
 };
 
@@ -102,8 +102,8 @@ struct RetainedState {
     delayed_since: Option<Duration>,
     /// Since when only the kubelet of a Machine has answered the probes of a restore, by name.
     without_etcd: HashMap<String, Timestamp>,
-    /// The last reading of the certificates of kubelets.
-    kubelets: Option<expiry::Kubelets>,
+    /// What was read of its certificates.
+    certificates: expiry::Readings,
     /// The Cluster for which metrics are exported.
     cluster: Option<ObjectKey>,
 }
@@ -202,7 +202,7 @@ impl ControlPlaneReconciler {
             certificates_available: report.certificates.status == Status::True,
         };
         report.add_inspection(observed, &inspection, readiness, self.random.below(u64::MAX));
-        report.expiring = self.check_expiry(key, observed, &inspection).await?;
+        report.expiring = self.check_expiry(key, observed, None).await?;
         let restores = self.reconcile_restores(key, observed, &inspection, report).await?;
         if report.restoring.is_some() {
             return Ok(Outcome::AwaitChange.requeue_within(restores));
@@ -227,6 +227,9 @@ impl ControlPlaneReconciler {
                 report.owner_remediated.insert(record.machine.clone(), Some(failed));
             }
         }
+        if decision.next == Ok(Step::Maintain) && inspection.workload.is_ok() {
+            report.expiring = self.check_expiry(key, observed, inspection.client.as_ref()).await?;
+        }
         Ok(self.limit_requeue_delay(key, observed, &inspection, report, performed?).requeue_within(restores))
     }
 
@@ -246,7 +249,7 @@ impl ControlPlaneReconciler {
         let pools = if observed.machines.is_empty() {
             Vec::new()
         } else {
-            self.external_objects.machine_pools(&ObjectKey::of(&*observed.cluster)).await?
+            machine_pools(self.actor.writer.client(), &ObjectKey::of(&*observed.cluster)).await?
         };
         let deletion = decide::delete::next(
             observed.machines.len(),

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use operations::rotation::{CredentialRotationSpec, Stage, Step, reason};
 
 use super::record::Record;
+use crate::controlplane::join_names;
 
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -43,6 +44,16 @@ pub struct MachineFact {
 /// Reason and message of the condition `Ready`.
 pub type Report = (&'static str, String);
 
+/// Reports a wait that ends by itself.
+pub fn waiting(message: impl Into<String>) -> Report {
+    (reason::IN_PROGRESS, message.into())
+}
+
+/// Reports what a person must do.
+pub fn blocked(message: impl Into<String>) -> Report {
+    (reason::BLOCKED, message.into())
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Checks the cluster, and generates the keys.
@@ -62,9 +73,7 @@ fn record(record: Record) -> Action {
 
 /// Joins names for a message.
 pub fn listed(names: &[String]) -> String {
-    const SHOWN: usize = 5;
-    let rest = if names.len() > SHOWN { format!(" and {} more", names.len() - SHOWN) } else { String::new() };
-    names[..names.len().min(SHOWN)].join(", ") + &rest
+    join_names(names, 5)
 }
 
 impl Facts {
@@ -90,28 +99,26 @@ impl Facts {
 }
 
 pub fn next(facts: &Facts) -> Action {
-    let blocked = |message: String| Action::Wait((reason::BLOCKED, message));
+    let refuse = |message: String| Action::Wait(blocked(message));
     let (spec, aborts) = (&facts.spec, facts.spec.abort == Some(true));
     let running = facts.record.as_ref().filter(|record| record.step != Step::Done);
     if let Some(ended) = facts.record.as_ref().filter(|record| running.is_none() && record.serial >= spec.serial) {
         return Action::Wait((if ended.aborted { reason::ABORTED } else { reason::COMPLETED }, String::new()));
     }
     if let Some(restore) = &facts.restoring {
-        return Action::Wait((reason::IN_PROGRESS, format!("Waiting for the end of EtcdRestore {restore}")));
+        return Action::Wait(waiting(format!("Waiting for the end of EtcdRestore {restore}")));
     }
     match running {
-        None if aborts => blocked("spec.abort is true, so no rotation starts: remove it".to_owned()),
+        None if aborts => refuse("spec.abort is true, so no rotation starts: remove it".to_owned()),
         None if !facts.is_settled => {
-            blocked("The control plane is not complete and healthy: see `kubectl basalt why`".to_owned())
+            refuse("The control plane is not complete and healthy: see `kubectl basalt why`".to_owned())
         }
         None => Action::Start,
-        Some(running) if (running.serial, &running.credentials) != (spec.serial, &spec.credentials) => {
-            blocked(format!(
-                "Rotation {} of {:?} has not ended: set spec.serial and spec.credentials back to these",
-                running.serial,
-                Vec::from_iter(&running.credentials)
-            ))
-        }
+        Some(running) if (running.serial, &running.credentials) != (spec.serial, &spec.credentials) => refuse(format!(
+            "Rotation {} of {:?} has not ended: set spec.serial and spec.credentials back to these",
+            running.serial,
+            Vec::from_iter(&running.credentials)
+        )),
         Some(running) => obstacle(facts, running).map_or_else(|| continued(facts, running), Action::Wait),
     }
 }
@@ -146,17 +153,17 @@ fn continued(facts: &Facts, running: &Record) -> Action {
     if facts.spec.abort == Some(true) && !running.aborted {
         return record(running.reversed(now));
     }
-    let waiting = |message: String| Action::Wait((reason::IN_PROGRESS, message));
+    let wait = |message: String| Action::Wait(waiting(message));
     let old = facts.older_than(running.control_plane_revision, true);
     let workers = facts.older_than(running.worker_revision, false);
     let joining = facts.names(|machine| !machine.has_joined);
     match running.step {
         Step::Wait if running.stage >= target => Action::Wait((reason::TARGET_REACHED, at_target(running))),
         Step::TakeSnapshot if running.stage > target => record(running.repeated(Step::Wait, now)),
-        _ if !old.is_empty() => waiting(format!("Replacing the control plane Machines {}", listed(&old))),
-        _ if !facts.is_settled => waiting("Waiting for the control plane to be complete and healthy".to_owned()),
+        _ if !old.is_empty() => wait(format!("Replacing the control plane Machines {}", listed(&old))),
+        _ if !facts.is_settled => wait("Waiting for the control plane to be complete and healthy".to_owned()),
         // kubeadm reads the CAs of the cluster twice, and fails if they change in between.
-        Step::Publish if !joining.is_empty() => waiting(format!("Waiting for the Nodes of {}", listed(&joining))),
+        Step::Publish if !joining.is_empty() => wait(format!("Waiting for the Nodes of {}", listed(&joining))),
         Step::TakeSnapshot | Step::Publish => Action::Perform,
         step if step >= Step::ReplaceWorkers && !workers.is_empty() => Action::ReplaceWorkers(workers),
         Step::EvictPods | Step::CleanUp | Step::Check => Action::Perform,

@@ -5,7 +5,7 @@ use crypto::pki::{self, KeyPair};
 use jiff::Timestamp;
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kubeadm::{encryption, pki::Purpose};
-use manager::secrets::value;
+use manager::secrets::text;
 use operations::rotation::{Credential, Stage};
 use serde_json::{Value, json};
 
@@ -32,10 +32,6 @@ pub fn purpose(credential: Credential) -> Option<Purpose> {
 
 pub fn secret_name(credential: Credential, cluster: &str) -> String {
     purpose(credential).map_or_else(|| encryption::secret_name(cluster), |purpose| purpose.secret_name(cluster))
-}
-
-pub fn text(secret: &Secret, key: &str) -> String {
-    String::from_utf8_lossy(value(secret, key).unwrap_or_default()).into_owned()
 }
 
 /// Returns the value in the Secret of a credential.

@@ -24,10 +24,14 @@ use operations::{
 };
 
 pub use self::act::EFFECTS;
-use self::{decide::Report, record::State};
+use self::{
+    decide::{Report, blocked, waiting},
+    record::State,
+};
 use crate::{
     api::v1beta2::KubeadmControlPlane,
     controlplane::{Caches, control_plane_of_cluster},
+    workload::PodConnector,
 };
 
 const WORKERS: usize = 8;
@@ -35,9 +39,12 @@ const WORKERS: usize = 8;
 const POLL: Duration = Duration::from_secs(2);
 /// Requeue interval while a person must act.
 const RETRY: Duration = Duration::from_secs(15);
+/// Requeue interval between two stages. A Secret that is edited then must hold the creation of Machines.
+const GUARD: Duration = Duration::from_secs(60);
 
 struct RotationReconciler {
     caches: Caches,
+    pods: Arc<dyn PodConnector>,
     writer: Writer,
     secrets: SecretCache,
     workload: WorkloadClusters,
@@ -46,9 +53,10 @@ struct RotationReconciler {
     timeouts: EtcdTimeouts,
 }
 
-pub(crate) fn register(manager: &mut Manager, caches: &Caches, timeouts: EtcdTimeouts) {
+pub(crate) fn register(manager: &mut Manager, caches: &Caches, pods: Arc<dyn PodConnector>, timeouts: EtcdTimeouts) {
     let reconciler = RotationReconciler {
         caches: caches.clone(),
+        pods,
         writer: manager.writer(),
         secrets: manager.secrets(),
         workload: manager.workload(),
@@ -90,14 +98,14 @@ impl RotationReconciler {
     ) -> Result<Option<Report>, ReconcileError> {
         let (cluster, control_plane) = match self.cluster(rotation) {
             Ok(found) => found,
-            Err(obstacle) => return Ok(Some((reason::BLOCKED, obstacle.to_owned()))),
+            Err(obstacle) => return Ok(Some(blocked(obstacle))),
         };
         self.own(rotation, &cluster).await?;
         let key = state_key(&ObjectKey::of(rotation));
         let secret = self.secrets.get_live(&key).await?;
         *state = match secret.as_deref().map(State::read).transpose() {
             Ok(state) => state,
-            Err(cause) => return Ok(Some((reason::BLOCKED, format!("Secret {} {cause}: restore it", key.name)))),
+            Err(cause) => return Ok(Some(blocked(format!("Secret {} {cause}: restore it", key.name)))),
         };
         let observed = self.observe(rotation, (cluster, &control_plane), secret, state.as_ref()).await?;
         self.act(&observed, state.as_ref(), decide::next(&observed.facts)).await
@@ -112,11 +120,8 @@ fn state_key(cluster: &ObjectKey) -> ObjectKey {
 impl Reconciler for RotationReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
         let Some(rotation) = self.caches.rotations.get(key) else { return Ok(Outcome::AwaitChange) };
-        let has_ended = |reason: &str| [reason::COMPLETED, reason::ABORTED].contains(&reason);
-        if rotation
-            .ready()
-            .is_some_and(|it| has_ended(&it.reason) && it.observed_generation == rotation.metadata.generation)
-        {
+        let is_current = rotation.ready().is_some_and(|it| it.observed_generation == rotation.metadata.generation);
+        if is_current && rotation.unfinished().is_none() {
             return Ok(Outcome::AwaitChange);
         }
         let (mut state, holds) = (None, rotation.ready().is_some_and(|it| it.reason == reason::CREDENTIALS_WRONG));
@@ -125,12 +130,13 @@ impl Reconciler for RotationReconciler {
             Ok(Some(report)) => report,
             Err(error) if error.category == ErrorCategory::Conflict || state.is_none() || holds => return Err(error),
             // API servers come and go during a rotation.
-            Err(error) => (reason::IN_PROGRESS, format!("Retrying: {error}")),
+            Err(error) => waiting(format!("Retrying: {error}")),
         };
         self.write_status(&rotation, state.as_ref().map(|state| &state.record), &report).await?;
         Ok(match report.0 {
             reason::IN_PROGRESS => Outcome::Requeue(POLL),
             reason::BLOCKED | reason::CREDENTIALS_WRONG => Outcome::Requeue(RETRY),
+            reason::TARGET_REACHED => Outcome::Requeue(GUARD),
             _ => Outcome::AwaitChange,
         })
     }

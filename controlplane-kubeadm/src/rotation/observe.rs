@@ -43,8 +43,9 @@ impl Observed {
     /// Returns the Node and the port of each API server.
     pub fn control_plane(&self) -> Vec<(&str, u16)> {
         let machines = self.machines.iter().filter(|(machine, _)| machine.is_control_plane());
-        let port = |config: &KubeadmConfig| crate::controlplane::bind_port(&config.spec.0);
-        machines.filter_map(|(machine, config)| Some((machine.node_name()?, port(config.as_ref()?)))).collect()
+        machines
+            .filter_map(|(machine, config)| Some((machine.node_name()?, config.as_ref()?.spec.0.bind_port())))
+            .collect()
     }
 }
 

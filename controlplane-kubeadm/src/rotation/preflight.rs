@@ -6,8 +6,12 @@ use cluster_api::labels::SECRET_TYPE;
 use crypto::pki;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
 use kubeadm::{
-    api::spec::{Arg, KubeadmConfigSpec},
+    api::{
+        spec::{Arg, KubeadmConfigSpec},
+        v1beta2::KubeadmConfigTemplate,
+    },
     encryption, userdata,
 };
 use operations::rotation::Credential;
@@ -66,9 +70,6 @@ pub fn of_spec(credential: Credential, spec: &KubeadmConfigSpec) -> Result<(), S
     if let Some(file) = spec.files.iter().find(|file| is_own(&file.path)) {
         return refuse(&format!("the file {} of the control plane replaces it: remove the file", file.path));
     }
-    let discovery = spec.join_configuration.as_ref().and_then(|join| join.discovery.as_ref());
-    let has_pins = discovery
-        .is_some_and(|it| it.file.is_some() || it.bootstrap_token.iter().any(|it| !it.ca_cert_hashes.is_empty()));
     match credential {
         Credential::EtcdCA | Credential::EncryptionKey if has_external_etcd(spec) => {
             refuse("etcd is external: leave it out")
@@ -83,7 +84,7 @@ pub fn of_spec(credential: Credential, spec: &KubeadmConfigSpec) -> Result<(), S
             encryption::KEY,
             encryption::SUFFIX
         )),
-        Credential::ClusterCA if has_pins => {
+        Credential::ClusterCA if has_pins(spec) => {
             refuse("joinConfiguration.discovery has a file or caCertHashes: remove them")
         }
         Credential::ClusterCA if cluster.feature_gates.get("ControlPlaneKubeletLocalMode") == Some(&false) => {
@@ -91,6 +92,24 @@ pub fn of_spec(credential: Credential, spec: &KubeadmConfigSpec) -> Result<(), S
         }
         _ => Ok(()),
     }
+}
+
+/// Whether joining machines trust a CA that the user has written down.
+fn has_pins(spec: &KubeadmConfigSpec) -> bool {
+    let discovery = spec.join_configuration.as_ref().and_then(|join| join.discovery.as_ref());
+    discovery.is_some_and(|it| it.file.is_some() || it.bootstrap_token.iter().any(|it| !it.ca_cert_hashes.is_empty()))
+}
+
+/// Checks a template of workers for a rotation of the cluster CA.
+pub fn of_template(template: &KubeadmConfigTemplate) -> Result<(), String> {
+    if !template.spec.template.spec.as_ref().is_some_and(has_pins) {
+        return Ok(());
+    }
+    Err(format!(
+        "ClusterCA cannot be rotated, because joinConfiguration.discovery of KubeadmConfigTemplate {} has a file or \
+         caCertHashes: remove them",
+        template.name_any()
+    ))
 }
 
 /// Checks the Secret of a credential, and returns its value.

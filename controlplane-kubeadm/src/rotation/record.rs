@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use crypto::pki::KeyPair;
 use jiff::Timestamp;
 use k8s_openapi::{ByteString, api::core::v1::Secret};
+use manager::secrets::text;
 use operations::rotation::{Credential, CredentialRotationSpec, Stage, Step};
 use serde::{Deserialize, Serialize};
 
-use super::keys::{Generations, text};
+use super::keys::Generations;
 
 const ENTRY: &str = "record";
 const VERSION: u32 = 1;

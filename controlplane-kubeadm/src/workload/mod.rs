@@ -19,7 +19,7 @@ pub use add_ons::{AddOns, upgrade_add_ons};
 pub use kubeadm_config::{DesiredKubeadmConfig, ensure_rbac, write_kubeadm_config};
 pub use machines::{Answer, DirectConnector, MachineConnector};
 pub use nodes::{delete_nodes_without_machine, mark_leaving};
-pub use pods::{EtcdConnection, PodConnector, PortForwardConnector, forward_etcd};
+pub use pods::{EtcdConnection, PodConnector, PortForwardConnector, Visitor};
 pub use read::{EtcdAccess, is_initialized, read};
 pub use watcher::WorkloadWatcher;
 

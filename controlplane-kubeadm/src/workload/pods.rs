@@ -1,17 +1,17 @@
-//! Connections to servers inside the control plane's pods: etcd members, and individual API servers.
+//! Connections to servers inside the control plane's pods: etcd members, individual API servers, and kubelets.
 
-use std::time::Duration;
-
-use crypto::pki;
+use crypto::pki::KeyPair;
+use etcd::{ConnectOptions, EtcdClient, EtcdClusterView};
 use futures::future::BoxFuture;
-use jiff::Timestamp;
 use manager::workload::{PortForward, WorkloadClient};
 
-use super::{Error, KUBE_SYSTEM};
-use etcd::{ConnectOptions, EtcdClient, EtcdClusterView};
+use super::{
+    Error, KUBE_SYSTEM,
+    probe::{self, Answer, Request, Server, no_stream},
+};
 
-/// Timeout for reading a serving certificate.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Receives a key of etcd and its value.
+pub type Visitor<'a> = &'a mut (dyn FnMut(&[u8], &[u8]) + Send);
 
 /// Connects to control plane pods of a workload cluster. In production this uses its API server
 /// ([`PortForwardConnector`]); simulations implement it themselves.
@@ -24,13 +24,14 @@ pub trait PodConnector: Send + Sync + 'static {
         options: &'a ConnectOptions,
     ) -> BoxFuture<'a, Result<Box<dyn EtcdConnection>, Error>>;
 
-    /// Returns when the certificate of the API server on a Node expires.
-    fn read_certificate_expiry<'a>(
+    /// Sends a request to a server. Anything but a clear acceptance or refusal is an error.
+    fn ask<'a>(
         &'a self,
         client: &'a WorkloadClient,
-        node: &'a str,
-        port: u16,
-    ) -> BoxFuture<'a, Result<Timestamp, Error>>;
+        server: &'a Server,
+        identity: Option<&'a KeyPair>,
+        request: Request<'a>,
+    ) -> BoxFuture<'a, Result<Answer, Error>>;
 }
 
 /// A connection to an etcd member, through which the etcd cluster is read and changed. See [`EtcdClient`] for the
@@ -42,6 +43,8 @@ pub trait EtcdConnection: Send {
     fn remove<'a>(&'a mut self, id: u64, name: &'a str) -> BoxFuture<'a, Result<(), etcd::Error>>;
     /// Transfers leadership to another member. This member must be the leader.
     fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), etcd::Error>>;
+    /// Visits each key below `folder/`.
+    fn scan<'a>(&'a mut self, folder: &'a str, visit: Visitor<'a>) -> BoxFuture<'a, Result<(), etcd::Error>>;
 }
 
 /// Connects through port-forwards of the workload cluster's API server.
@@ -56,52 +59,29 @@ impl PodConnector for PortForwardConnector {
         options: &'a ConnectOptions,
     ) -> BoxFuture<'a, Result<Box<dyn EtcdConnection>, Error>> {
         Box::pin(async move {
-            let (client, forward) = forward_etcd(client, node, options).await?;
+            let mut forward = client.port_forward(KUBE_SYSTEM, &format!("etcd-{node}"), etcd::CLIENT_PORT).await?;
+            let stream = forward.take_stream().ok_or_else(no_stream)?;
+            let client = match EtcdClient::connect(stream, options, node).await {
+                Ok(client) => client,
+                Err(error) => {
+                    let reported =
+                        forward.take_error().await.map(|reason| etcd::Error::Connect { node: node.to_owned(), reason });
+                    return Err(reported.unwrap_or(error).into());
+                }
+            };
             Ok(Box::new(PortForwardedEtcd { client, _forward: forward }) as Box<dyn EtcdConnection>)
         })
     }
 
-    fn read_certificate_expiry<'a>(
+    fn ask<'a>(
         &'a self,
         client: &'a WorkloadClient,
-        node: &'a str,
-        port: u16,
-    ) -> BoxFuture<'a, Result<Timestamp, Error>> {
-        Box::pin(async move {
-            let mut forward = client.port_forward(KUBE_SYSTEM, &format!("kube-apiserver-{node}"), port).await?;
-            let stream = forward.take_stream().ok_or_else(no_stream)?;
-            let handshake = etcd::peer_certificate(stream, "kube-apiserver");
-            let der = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| {
-                Error::Content(format!("the API server on Node {node} did not present a certificate in time"))
-            })??;
-            pki::expiry(&der).map_err(|error| {
-                Error::Content(format!("the certificate of the API server on Node {node} is invalid: {error}"))
-            })
-        })
+        server: &'a Server,
+        identity: Option<&'a KeyPair>,
+        request: Request<'a>,
+    ) -> BoxFuture<'a, Result<Answer, Error>> {
+        Box::pin(probe::ask(client, server, identity, request))
     }
-}
-
-/// Connects to the etcd member on a Node. The port-forward carries the connection.
-pub async fn forward_etcd(
-    client: &WorkloadClient,
-    node: &str,
-    options: &ConnectOptions,
-) -> Result<(EtcdClient, PortForward), Error> {
-    let mut forward = client.port_forward(KUBE_SYSTEM, &format!("etcd-{node}"), etcd::CLIENT_PORT).await?;
-    let stream = forward.take_stream().ok_or_else(no_stream)?;
-    let client = match EtcdClient::connect(stream, options, node).await {
-        Ok(client) => client,
-        Err(error) => {
-            let reported =
-                forward.take_error().await.map(|reason| etcd::Error::Connect { node: node.to_owned(), reason });
-            return Err(reported.unwrap_or(error).into());
-        }
-    };
-    Ok((client, forward))
-}
-
-pub(super) fn no_stream() -> Error {
-    Error::Content("the port-forward has no stream".to_owned())
 }
 
 /// A connection to a member, with the port-forward that carries it.
@@ -121,5 +101,9 @@ impl EtcdConnection for PortForwardedEtcd {
 
     fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), etcd::Error>> {
         Box::pin(self.client.move_leader(to))
+    }
+
+    fn scan<'a>(&'a mut self, folder: &'a str, visit: Visitor<'a>) -> BoxFuture<'a, Result<(), etcd::Error>> {
+        Box::pin(self.client.scan(folder, visit))
     }
 }

@@ -9,12 +9,13 @@ use manager::workload::WorkloadClient;
 use rustls::AlertDescription;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Error, KUBE_SYSTEM, pods::no_stream};
+use super::{Error, KUBE_SYSTEM};
 
 /// Number of servers that are probed at the same time.
 pub const PARALLEL: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(15);
-const KUBELET_PORT: u16 = 10250;
+/// Port of kubelets.
+pub const KUBELET_PORT: u16 = 10250;
 /// Limit for a response.
 const MAX_SIZE: u64 = 64 << 10;
 /// What a client of HTTP/2 sends first: the preface, and empty settings.
@@ -26,8 +27,9 @@ pub struct Server {
     /// Name of the Node.
     pub node: String,
     /// Namespace and name of a pod on the host network; `None` if the Node runs none.
-    pod: Option<(String, String)>,
-    port: u16,
+    pub pod: Option<(String, String)>,
+    /// Its port on the host network.
+    pub port: u16,
 }
 
 /// What a server has answered.
@@ -75,37 +77,40 @@ impl Server {
         }
         Ok(pods.into_iter().map(|(node, pod)| Self { node, pod, port: KUBELET_PORT }).collect())
     }
+}
 
-    /// Sends a request. Anything but a clear acceptance or refusal is an error.
-    pub async fn ask(
-        &self,
-        client: &WorkloadClient,
-        identity: Option<&KeyPair>,
-        request: Request<'_>,
-    ) -> Result<Answer, Error> {
-        let none = || Error::Content("no pod runs on the host network of the Node; start one there".to_owned());
-        let (namespace, pod) = self.pod.as_ref().ok_or_else(none)?;
-        let exchange = async {
-            let mut forward = client.port_forward(namespace, pod, self.port).await?;
-            let protocol = if matches!(request, Request::Preface) { "h2" } else { "http/1.1" };
-            let stream = forward.take_stream().ok_or_else(no_stream)?;
-            let (certificate, mut stream) =
-                etcd::connect_unverified(stream, "localhost", identity, &[protocol]).await?;
-            let (sent, limit) = match request {
-                Request::Nothing => return Ok(Answer { certificate, accepts: false, body: String::new() }),
-                Request::Preface => (PREFACE.to_vec(), 1),
-                Request::Get(path) => (format!("GET {path} HTTP/1.0\r\nX-Remote-User: probe\r\n\r\n").into(), MAX_SIZE),
-            };
-            // A server that has refused the client closes the connection, but its alert can still be read.
-            let _ = stream.write_all(&sent).await;
-            let mut response = Vec::new();
-            let read = stream.take(limit).read_to_end(&mut response).await;
-            let response = String::from_utf8_lossy(&response);
-            let accepts = verdict(request, &response, read.as_ref().err()).map_err(Error::Content)?;
-            Ok(Answer { certificate, accepts, body: response.split_once("\r\n\r\n").unwrap_or_default().1.to_owned() })
+/// Sends a request through a port-forward.
+pub(super) async fn ask(
+    client: &WorkloadClient,
+    server: &Server,
+    identity: Option<&KeyPair>,
+    request: Request<'_>,
+) -> Result<Answer, Error> {
+    let none = || Error::Content("no pod runs on the host network of the Node; start one there".to_owned());
+    let (namespace, pod) = server.pod.as_ref().ok_or_else(none)?;
+    let exchange = async {
+        let mut forward = client.port_forward(namespace, pod, server.port).await?;
+        let protocol = if matches!(request, Request::Preface) { "h2" } else { "http/1.1" };
+        let stream = forward.take_stream().ok_or_else(no_stream)?;
+        let (certificate, mut stream) = etcd::connect_unverified(stream, "localhost", identity, &[protocol]).await?;
+        let (sent, limit) = match request {
+            Request::Nothing => return Ok(Answer { certificate, accepts: false, body: String::new() }),
+            Request::Preface => (PREFACE.to_vec(), 1),
+            Request::Get(path) => (format!("GET {path} HTTP/1.0\r\nX-Remote-User: probe\r\n\r\n").into(), MAX_SIZE),
         };
-        tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|_| Err(Error::Content("no response".to_owned())))
-    }
+        // A server that has refused the client closes the connection, but its alert can still be read.
+        let _ = stream.write_all(&sent).await;
+        let mut response = Vec::new();
+        let read = stream.take(limit).read_to_end(&mut response).await;
+        let response = String::from_utf8_lossy(&response);
+        let accepts = verdict(request, &response, read.as_ref().err()).map_err(Error::Content)?;
+        Ok(Answer { certificate, accepts, body: response.split_once("\r\n\r\n").unwrap_or_default().1.to_owned() })
+    };
+    tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|_| Err(Error::Content("no response".to_owned())))
+}
+
+pub(super) fn no_stream() -> Error {
+    Error::Content("the port-forward has no stream".to_owned())
 }
 
 fn verdict(request: Request<'_>, response: &str, error: Option<&io::Error>) -> Result<bool, String> {

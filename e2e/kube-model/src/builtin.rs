@@ -38,8 +38,10 @@ fn build() -> Registry {
     let mut lease = kind("coordination.k8s.io", "Lease", "leases", true, []);
     lease.behaviour.updates_unconditionally = false;
     lease.behaviour.creates_on_update = true;
+    let mut request = kind("certificates.k8s.io", "CertificateSigningRequest", "certificatesigningrequests", false, []);
+    request.selectable = &["spec.signerName"];
     let kinds = [namespaces(), with_short_name(config_map, "cm"), secrets(), pods(), nodes(), events()];
-    for resource in kinds.into_iter().chain([lease, definitions()]) {
+    for resource in kinds.into_iter().chain([lease, request, definitions()]) {
         registry.install(resource);
     }
     workloads(&mut registry);
@@ -152,7 +154,7 @@ fn pods() -> Resource {
         }
     });
     pod.immutable = &["/spec/nodeName"];
-    pod.selectable = &["spec.nodeName", "status.phase"];
+    pod.selectable = &["spec.hostNetwork", "spec.nodeName", "status.phase"];
     with_short_name(pod, "po")
 }
 

@@ -105,6 +105,8 @@ pub struct FaultPlan {
     events: AtomicU64,
     /// How often each crash point was reached.
     crash_points: Mutex<HashMap<(&'static str, CrashPosition), u64>>,
+    /// A crash that the scenario has added.
+    armed: Mutex<Option<Fault>>,
     is_suspended: AtomicBool,
 }
 
@@ -191,7 +193,18 @@ impl FaultPlan {
         let mut crash_points = self.crash_points.lock();
         let count = crash_points.entry((effect, position)).or_default();
         *count += 1;
-        self.faults.contains(&Fault::Crash(effect, position, *count))
+        let crash = Fault::Crash(effect, position, *count);
+        self.armed.lock().take_if(|armed| *armed == crash).is_some() || self.faults.contains(&crash)
+    }
+
+    /// Adds a crash at the nth occurrence of a crash point.
+    pub fn arm(&self, effect: &'static str, position: CrashPosition, occurrence: u64) {
+        *self.armed.lock() = Some(Fault::Crash(effect, position, occurrence));
+    }
+
+    /// Returns the added crash until it has happened.
+    pub fn armed(&self) -> Option<Fault> {
+        *self.armed.lock()
     }
 
     pub fn progress(&self) -> Progress {

@@ -69,7 +69,7 @@ impl Journal {
 
     /// Returns the clock without skew.
     pub fn clock(&self) -> SimClock {
-        self.clock
+        self.clock.clone()
     }
 
     pub fn record(&self, actor: &Arc<str>, action: impl Into<String>, outcome: impl Into<String>) {
@@ -87,6 +87,11 @@ impl Journal {
 
     pub fn entries(&self) -> Vec<Entry> {
         self.entries.lock().clone()
+    }
+
+    /// Returns the entries after the first ones.
+    pub fn entries_after(&self, count: usize) -> Vec<Entry> {
+        self.entries.lock()[count..].to_vec()
     }
 
     /// Adds an invariant, which is checked after each change.

@@ -27,6 +27,8 @@ pub const CONFIG_MAP: Kind = kind("", "v1", "ConfigMap", "configmaps");
 pub const LEASE: Kind = kind("coordination.k8s.io", "v1", "Lease", "leases");
 pub const NODE: Kind = kind("", "v1", "Node", "nodes");
 pub const POD: Kind = kind("", "v1", "Pod", "pods");
+pub const SIGNING_REQUEST: Kind =
+    kind("certificates.k8s.io", "v1", "CertificateSigningRequest", "certificatesigningrequests");
 const EVENT: Kind = kind("events.k8s.io", "v1", "Event", "events");
 pub const DEFINITION: Kind =
     kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition", "customresourcedefinitions");
@@ -36,6 +38,7 @@ pub const MACHINE: Kind = kind(CORE, "v1beta2", "Machine", "machines");
 pub const KUBEADM_CONFIG: Kind = kind(BOOTSTRAP, "v1beta2", "KubeadmConfig", "kubeadmconfigs");
 pub const KUBEADM_CONTROL_PLANE: Kind = kind(CONTROL_PLANE, "v1beta2", "KubeadmControlPlane", "kubeadmcontrolplanes");
 pub const RESTORE: Kind = kind(operations::GROUP, "v1alpha1", "EtcdRestore", "etcdrestores");
+pub const ROTATION: Kind = kind(operations::GROUP, "v1alpha1", "CredentialRotation", "credentialrotations");
 pub const DCS_CLUSTER: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSCluster", "dcsclusters");
 pub const DCS_MACHINE: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSMachine", "dcsmachines");
 pub const DCS_POOL: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSIpHostnamePool", "dcsiphostnamepools");
@@ -44,6 +47,11 @@ pub const DCS_REMEDIATION: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSRemediatio
 /// Kinds of IPAM providers. A management cluster has them only if its scenario installs them.
 pub const ADDRESS_CLAIM: Kind = kind(ipam::GROUP, "v1beta2", "IPAddressClaim", "ipaddressclaims");
 pub const ADDRESS: Kind = kind(ipam::GROUP, "v1beta2", "IPAddress", "ipaddresses");
+
+/// Kinds that only rotations need. Their scenario installs them.
+pub const DEPLOYMENT: Kind = kind(CORE, "v1beta2", "MachineDeployment", "machinedeployments");
+pub const BACKUP: Kind = kind(operations::GROUP, "v1alpha1", "EtcdBackup", "etcdbackups");
+pub const CONFIG_TEMPLATE: Kind = kind(BOOTSTRAP, "v1beta2", "KubeadmConfigTemplate", "kubeadmconfigtemplates");
 
 /// Kinds of the model infrastructure provider.
 pub const SIM_CLUSTER: Kind = kind(INFRASTRUCTURE, "v1beta1", "SimCluster", "simclusters");

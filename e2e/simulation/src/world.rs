@@ -85,9 +85,10 @@ impl World {
     /// Creates the world of a seed with empty clusters. Must be called in the runtime of the world.
     pub fn new(seed: u64, faults: Arc<FaultPlan>) -> Self {
         let (clock, random) = (SimClock::new(), Arc::new(SeededRandom::new(seed)));
-        let journal = Journal::new(clock);
+        let journal = Journal::new(clock.clone());
         let sources = |name| {
-            Arc::new(ServerSources { clock, random: random.stream(name), uids: AtomicU64::new(0) }) as Arc<dyn Sources>
+            Arc::new(ServerSources { clock: clock.clone(), random: random.stream(name), uids: AtomicU64::new(0) })
+                as Arc<dyn Sources>
         };
         let management = Arc::new(Server::with_registry(sources("management"), Options::default(), kinds::registry()));
         let workload_server = Arc::new(Server::new(sources("workload"), Options::default()));

@@ -82,6 +82,17 @@ pub struct KubeadmConfigSpec {
     pub ignition: Option<Ignition>,
 }
 
+impl KubeadmConfigSpec {
+    /// Returns the port of the API server of a machine.
+    pub fn bind_port(&self) -> u16 {
+        let init = self.init_configuration.as_ref().and_then(|init| init.local_api_endpoint.as_ref());
+        let join = self.join_configuration.as_ref().and_then(|join| join.control_plane.as_ref());
+        let join = join.and_then(|control_plane| control_plane.local_api_endpoint.as_ref());
+        let port = [init, join].into_iter().flatten().find_map(|endpoint| endpoint.bind_port);
+        port.and_then(|port| u16::try_from(port).ok()).unwrap_or(6443)
+    }
+}
+
 /// Format of the bootstrap data: `cloud-config` for images with cloud-init, or `ignition` for images with Ignition.
 /// Defaults to `cloud-config`. `ignition` requires the feature gate `KubeadmBootstrapFormatIgnition`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

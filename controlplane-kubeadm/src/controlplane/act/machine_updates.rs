@@ -95,7 +95,9 @@ impl Actor {
     /// fields.
     fn needs_apply(&self, uid: Option<String>, desired: &Value, current: &Value) -> bool {
         let applied = uid.and_then(|uid| self.applied.get(&uid));
-        applied != Some(digest(desired)) || !has_all_fields(current, desired)
+        let is_needed = applied != Some(digest(desired)) || !has_all_fields(current, desired);
+        self.metrics.record_apply("kubeadmcontrolplane", desired["kind"].as_str().unwrap_or_default(), is_needed);
+        is_needed
     }
 
     /// Remembers the body of a successful apply.

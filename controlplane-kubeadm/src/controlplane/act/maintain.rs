@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cluster_api::labels::CERTIFICATES_EXPIRY;
-use kubeadm::api::spec::KubeadmConfigSpec;
+use crypto::pki;
 use manager::{ObjectKey, Outcome, ReconcileError, fault};
 use serde_json::json;
 
@@ -16,7 +16,10 @@ use super::super::{
 use crate::{
     api::names::{SKIP_CORE_DNS, SKIP_KUBE_PROXY},
     controlplane::status::report::ReconcileReport,
-    workload::{self, AddOns},
+    workload::{
+        self, AddOns,
+        probe::{Request, Server},
+    },
 };
 
 /// How long add-ons that are up to date are not read again.
@@ -85,8 +88,10 @@ impl ControlPlaneReconciler {
         let (Some(client), Ok(workload)) = (&inspection.client, &inspection.workload) else { return Ok(false) };
         let mut is_complete = true;
         for (config, node) in observed.without_expiry(workload) {
-            let port = bind_port(&config.spec.0);
-            match self.actor.pods.read_certificate_expiry(client, &node, port).await {
+            let server = Server::component("kube-apiserver", &node, config.spec.0.bind_port());
+            let answer =
+                self.actor.pods.ask(client, &server, None, Request::Nothing).await.map_err(|it| it.to_string());
+            match answer.and_then(|answer| pki::expiry(&answer.certificate).map_err(|it| it.to_string())) {
                 Ok(expiry) => {
                     let expiry = expiry.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
                     let write = self.actor.annotate(&*config, json!({CERTIFICATES_EXPIRY: expiry}));
@@ -100,13 +105,4 @@ impl ControlPlaneReconciler {
         }
         Ok(is_complete)
     }
-}
-
-/// Returns the port of the API server of a machine.
-pub fn bind_port(config: &KubeadmConfigSpec) -> u16 {
-    let init = config.init_configuration.as_ref().and_then(|init| init.local_api_endpoint.as_ref());
-    let join = config.join_configuration.as_ref().and_then(|join| join.control_plane.as_ref());
-    let join = join.and_then(|control_plane| control_plane.local_api_endpoint.as_ref());
-    let port = [init, join].into_iter().flatten().find_map(|endpoint| endpoint.bind_port);
-    port.and_then(|port| u16::try_from(port).ok()).unwrap_or(6443)
 }

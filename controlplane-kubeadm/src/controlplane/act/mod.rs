@@ -23,13 +23,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{ResourceExt, api::ListParams};
 use kubeadm::api::v1beta2 as bootstrap;
 use manager::{
-    ErrorCategory, ObjectKey, Outcome, ReconcileError, WritableResource, Writer,
+    ErrorCategory, Manager, ObjectKey, Outcome, ReconcileError, WritableResource, Writer,
     bounded_cache::{BoundedCache, MAX_OBJECTS},
     fault,
+    metrics::Metrics,
 };
 use serde_json::{Map, Value, json};
 
-pub(crate) use self::maintain::bind_port;
 pub(super) use self::restore::{own_restore, release_restore, write_restore_status};
 use super::{
     ControlPlaneReconciler,
@@ -90,9 +90,10 @@ pub const EFFECTS: &[&str] = &[
 
 /// Performs the effects.
 pub struct Actor {
-    writer: Writer,
+    pub(super) writer: Writer,
     external_objects: Arc<ExternalObjects>,
     pub(super) pods: Arc<dyn PodConnector>,
+    metrics: Arc<Metrics>,
     /// Digest of the last applied body, by UID, so that an apply that changes nothing is not sent. This relies on
     /// applies not being reordered, so each carries the version of the object that was read.
     applied: BoundedCache<String, u64>,
@@ -102,11 +103,12 @@ pub struct Actor {
 
 impl Actor {
     /// Creates an actor that writes through the manager's writer.
-    pub fn new(writer: Writer, external_objects: Arc<ExternalObjects>, pods: Arc<dyn PodConnector>) -> Self {
+    pub fn new(manager: &Manager, external_objects: Arc<ExternalObjects>, pods: Arc<dyn PodConnector>) -> Self {
         Self {
-            writer,
+            writer: manager.writer(),
             external_objects,
             pods,
+            metrics: manager.metrics(),
             applied: BoundedCache::new(MAX_OBJECTS),
             without_v1beta1: BoundedCache::new(MAX_OBJECTS),
         }
@@ -133,6 +135,7 @@ impl Actor {
         }
         let others = owners.iter().filter(|owner| owner.uid != cluster.uid);
         let owners: Vec<_> = others.chain([&cluster]).collect();
+        self.writer.confirm_owners(template, std::slice::from_ref(&cluster)).await?;
         let patch = json!({"metadata": {"resourceVersion": template.resource_version, "ownerReferences": owners}});
         let merge = self.external_objects.merge(&observed.desired.infrastructure, &observed.desired.namespace, &patch);
         fault::around("own-template", merge).await.map(drop)

@@ -20,10 +20,9 @@ use manager::{
     BlockingExecutor, ErrorCategory, Manager, ObjectKey, ReconcileError, Writer,
     clock::Clock,
     fault,
-    secrets::{MAX_AGE, SecretCache, value},
+    secrets::{MAX_AGE, SecretCache, text, value},
 };
 use parking_lot::Mutex;
-use rustls::ClientConfig;
 use serde_json::json;
 
 use super::super::desired_state::DesiredState;
@@ -49,8 +48,8 @@ pub struct ClusterSecrets {
 
 struct CachedEtcdConfig {
     created: Duration,
-    ca: Vec<u8>,
-    config: Arc<ClientConfig>,
+    ca: String,
+    options: ConnectOptions,
 }
 
 impl ClusterSecrets {
@@ -222,17 +221,13 @@ impl ClusterSecrets {
     }
 
     async fn find_key_pair(&self, desired: &DesiredState, purpose: Purpose) -> Result<Option<KeyPair>, ReconcileError> {
-        let key = ObjectKey::new(&desired.namespace, purpose.secret_name(&desired.cluster));
-        let Some(found) = self.cache.get_within(MAX_AGE, &key).await? else { return Ok(None) };
-        let text =
-            |key: &str| value(&found, key).map(|bytes| String::from_utf8_lossy(bytes).into_owned()).unwrap_or_default();
-        Ok(Some(KeyPair { certificate: text("tls.crt"), key: text("tls.key").into() }))
+        let Some(found) = self.get(desired, &purpose.secret_name(&desired.cluster)).await? else { return Ok(None) };
+        Ok(Some(KeyPair { certificate: text(&found, "tls.crt"), key: text(&found, "tls.key").into() }))
     }
 
-    /// Returns an entry of a Secret of the cluster.
-    pub async fn text(&self, desired: &DesiredState, name: &str, key: &str) -> Result<Option<String>, ReconcileError> {
-        let found = self.cache.get_within(MAX_AGE, &ObjectKey::new(&desired.namespace, name)).await?;
-        Ok(found.map(|found| String::from_utf8_lossy(value(&found, key).unwrap_or_default()).into_owned()))
+    /// Returns a Secret of the cluster.
+    pub async fn get(&self, desired: &DesiredState, name: &str) -> Result<Option<Arc<Secret>>, ReconcileError> {
+        self.cache.get_within(MAX_AGE, &ObjectKey::new(&desired.namespace, name)).await
     }
 
     /// Returns how etcd is reached.
@@ -249,10 +244,10 @@ impl ClusterSecrets {
             Err(error) => return Err(error),
         };
         if let Some(known) = self.etcd.lock().get(cluster)
-            && known.ca == authority.certificate.as_bytes()
+            && known.ca == authority.certificate
             && now.saturating_sub(known.created) < ETCD_CLIENT_TTL
         {
-            return Ok(self.etcd_access(&known.config));
+            return Ok(EtcdAccess::Managed(known.options.clone()));
         }
         let client = if authority.key.is_empty() {
             self.key_pair(desired, Purpose::ApiServerEtcdClient).await
@@ -264,19 +259,14 @@ impl ClusterSecrets {
             Ok(client) => client,
             Err(error) => return Ok(EtcdAccess::Unavailable(error.to_string())),
         };
-        let ca = authority.certificate.into_bytes();
-        match etcd::client_config(&ca, client.certificate.as_bytes(), client.key.as_bytes()) {
-            Ok(config) => {
-                let known = CachedEtcdConfig { created: now, ca, config: Arc::clone(&config) };
+        match ConnectOptions::new(&authority, &client, self.timeouts) {
+            Ok(options) => {
+                let known = CachedEtcdConfig { created: now, ca: authority.certificate, options: options.clone() };
                 self.etcd.lock().insert(cluster.clone(), known);
-                Ok(self.etcd_access(&config))
+                Ok(EtcdAccess::Managed(options))
             }
             Err(error) => Ok(EtcdAccess::Unavailable(error.to_string())),
         }
-    }
-
-    fn etcd_access(&self, config: &Arc<ClientConfig>) -> EtcdAccess {
-        EtcdAccess::Managed(ConnectOptions { tls: Arc::clone(config), timeouts: self.timeouts })
     }
 
     /// Generates keys outside of the async workers, which it would block.

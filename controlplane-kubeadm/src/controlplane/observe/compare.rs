@@ -11,6 +11,7 @@ use kubeadm::api::spec::{
     ClusterConfiguration, Discovery, Format, ImagePullPolicy, InitConfiguration, JoinConfiguration, JoinControlPlane,
     KubeadmConfigSpec, NodeRegistration, Timeouts,
 };
+use kubeadm::api::v1beta2::KubeadmConfig;
 use serde_json::{Map, Value};
 
 use super::super::{
@@ -18,12 +19,21 @@ use super::super::{
     objects::{KubeadmCommand, LOCAL_MODE_GATE, kubeadm_config_spec},
 };
 
+/// Returns the revision of the credentials in the boot data of a KubeadmConfig; `None` while it has none.
+pub fn boot_revision(config: &KubeadmConfig) -> Option<i64> {
+    config
+        .status
+        .as_ref()
+        .filter(|status| !status.data_secret_name.is_empty())
+        .map(|_| kubeadm::rotation::revision(config))
+}
+
 /// Returns why a Machine must be replaced, in the order of the condition's message; empty if it is up to date. A
 /// missing KubeadmConfig or infrastructure object counts as up to date.
 pub fn rollout_reasons(
     desired: &DesiredState,
     machine: &Machine,
-    config: Option<&KubeadmConfigSpec>,
+    config: Option<&KubeadmConfig>,
     infrastructure: Option<&ObjectMeta>,
     now: Timestamp,
 ) -> Vec<String> {
@@ -45,11 +55,14 @@ pub fn rollout_reasons(
     if machine.spec.version != desired.version {
         reasons.push(format!("Version {}, {} required", machine.spec.version, desired.version));
     }
-    if config.is_some_and(|config| !config_matches(desired, config)) {
+    if config.is_some_and(|config| !config_matches(desired, &config.spec.0)) {
         reasons.push("KubeadmConfig is not up-to-date".to_owned());
     }
     if let Some(kind) = infrastructure.and_then(|metadata| differing_template(desired, metadata, machine)) {
         reasons.push(format!("{kind} is not up-to-date"));
+    }
+    if config.and_then(boot_revision).zip(desired.credentials_revision).is_some_and(|(own, required)| own < required) {
+        reasons.push("Credentials are being rotated".to_owned());
     }
     reasons
 }

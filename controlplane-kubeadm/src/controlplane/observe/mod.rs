@@ -2,7 +2,7 @@
 //! the caches, infrastructure objects by reference. Together with the state of the workload cluster this becomes the
 //! input of the decisions.
 
-mod compare;
+pub(super) mod compare;
 mod restore;
 mod workload;
 
@@ -16,7 +16,7 @@ use cluster_api::{
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kube::ResourceExt;
-use kubeadm::{api::v1beta2::KubeadmConfig, leaving, rotation};
+use kubeadm::{api::v1beta2::KubeadmConfig, leaving};
 use manager::{ErrorCategory, Informer, ObjectKey, ReconcileError};
 
 use super::{
@@ -108,7 +108,8 @@ impl ManagementState {
         let mut desired = DesiredState::of(&control_plane, &cluster);
         let key = ObjectKey::of(&*cluster);
         let rotation = caches.rotations.get(&key);
-        if required_revision(rotation.as_deref()).is_some() {
+        desired.credentials_revision = rotation.as_ref().and_then(|it| it.status.as_ref()?.control_plane_revision);
+        if desired.credentials_revision.is_some() {
             // Core loses its connection when the CA changes. A Node that it leaves would block the next one of that name.
             desired.deletion.get_or_insert_default().node_deletion_timeout_seconds = Some(0);
         }
@@ -199,12 +200,8 @@ impl ManagementState {
             Err(error) if matches!(error.category, ErrorCategory::Waiting(_)) => None,
             Err(error) => return Err(error),
         };
-        let spec = config.as_ref().map(|config| &config.spec.0);
-        let mut reasons = compare::rollout_reasons(&self.desired, machine, spec, infrastructure.as_deref(), self.now);
-        let revisions = config.as_deref().and_then(boot_revision).zip(required_revision(self.rotation.as_deref()));
-        if revisions.is_some_and(|(own, required)| own < required) {
-            reasons.push("Credentials are being rotated".to_owned());
-        }
+        let reasons =
+            compare::rollout_reasons(&self.desired, machine, config.as_deref(), infrastructure.as_deref(), self.now);
         self.rollout_reasons.insert(name.clone(), reasons);
         self.configs.extend(config.map(|config| (name.clone(), config)));
         self.infrastructure.extend(infrastructure.map(|metadata| (name, metadata)));
@@ -353,15 +350,6 @@ impl ManagementState {
             name,
         }
     }
-}
-
-fn required_revision(rotation: Option<&operations::CredentialRotation>) -> Option<i64> {
-    rotation?.status.as_ref()?.control_plane_revision
-}
-
-/// Returns the revision of the credentials in the boot data of a KubeadmConfig; `None` while it has none.
-pub fn boot_revision(config: &KubeadmConfig) -> Option<i64> {
-    config.status.as_ref().filter(|status| !status.data_secret_name.is_empty()).map(|_| rotation::revision(config))
 }
 
 /// Returns the control plane of a Cluster, if it is a KubeadmControlPlane.

@@ -8,7 +8,6 @@ use cluster_api::{
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use operations::rotation::reason::{ABORTED, COMPLETED};
 use serde_json::{Value, json};
 
 use super::{ClusterState, StatusInputs};
@@ -207,8 +206,7 @@ pub fn build_status(
     };
     let mut updates = status::conditions(&inputs);
     updates.extend([&report.restoring, &report.expiring].into_iter().flatten().cloned());
-    let rotating = observed.rotation.as_deref().and_then(operations::CredentialRotation::ready);
-    let rotating = rotating.filter(|ready| ![COMPLETED, ABORTED].contains(&ready.reason.as_str()));
+    let rotating = observed.rotation.as_deref().and_then(operations::CredentialRotation::unfinished);
     updates
         .extend(rotating.map(|ready| ConditionUpdate::new(condition::ROTATING, true, &ready.reason, &ready.message)));
     // Conditions that this reconcile did not evaluate keep their last state.

@@ -47,7 +47,7 @@ pub(crate) fn register(
     let watcher = WorkloadWatcher::default();
     let reconciler = ControlPlaneReconciler {
         caches: caches.clone(),
-        actor: Actor::new(manager.writer(), Arc::clone(&external_objects), pods),
+        actor: Actor::new(manager, Arc::clone(&external_objects), pods),
         external_objects: Arc::clone(&external_objects),
         secrets: ClusterSecrets::new(manager, settings.etcd),
         workload: manager.workload(),

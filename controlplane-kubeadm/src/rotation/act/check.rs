@@ -94,7 +94,7 @@ impl RotationReconciler {
         Ok(None)
     }
 
-    fn issue(&self, authority: &KeyPair, name: &str, groups: &[&str]) -> Result<KeyPair, ReconcileError> {
+    pub(super) fn issue(&self, authority: &KeyPair, name: &str, groups: &[&str]) -> Result<KeyPair, ReconcileError> {
         let leaf =
             CertificateConfig { name, organisations: groups, dns: &[], addresses: &[], server: false, client: true };
         let issued = pki::issue_for(1, authority, &leaf, EncryptionAlgorithm::EcdsaP256, self.clock.now());
@@ -114,8 +114,8 @@ impl RotationReconciler {
         let (old, new) = (&self.issue(&both.old, name, &[])?, &self.issue(&both.new, name, &[])?);
         let check = |server: Server| async move {
             let verdict = match tokio::try_join!(
-                server.ask(client, Some(old), request),
-                server.ask(client, Some(new), request)
+                self.pods.ask(client, &server, Some(old), request),
+                self.pods.ask(client, &server, Some(new), request)
             ) {
                 Ok((old, new)) => judge(stage, &both.old.certificate, &old, &new).map_err(str::to_owned),
                 Err(error) => Err(format!("cannot be probed ({error})")),
@@ -138,7 +138,7 @@ impl RotationReconciler {
         let expected: BTreeSet<_> = pki::split(&keys.certificate).iter().map(|key| key_id(key)).collect();
         let mut failures = Vec::new();
         for server in servers {
-            let answer = server.ask(client, Some(&reader), Request::Get("/openid/v1/jwks")).await?;
+            let answer = self.pods.ask(client, &server, Some(&reader), Request::Get("/openid/v1/jwks")).await?;
             let set: Value = serde_json::from_str(&answer.body).unwrap_or_default();
             let ids =
                 set["keys"].as_array().into_iter().flatten().filter_map(|key| Some(key["kid"].as_str()?.to_owned()));

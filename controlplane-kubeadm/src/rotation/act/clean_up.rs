@@ -8,7 +8,7 @@ use kube::{
     Api, Client, ResourceExt,
     api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams},
 };
-use manager::{ReconcileError, fault};
+use manager::{ReconcileError, fault, secrets::text};
 use operations::rotation::{Credential, Stage};
 use serde_json::{Value, json};
 
@@ -45,13 +45,19 @@ impl RotationReconciler {
     async fn rewrite(&self, observed: &Observed, new: &KeyPair) -> Progress {
         let (client, prefix) = (self.connect(observed).await?, keys::prefix_of_values(new));
         let authority = self.secret(observed, &keys::secret_name(Credential::EtcdCA, &observed.key.name)).await?;
-        let options = self.etcd_options(&keys::read(Credential::EtcdCA, &authority))?;
+        let authority = keys::read(Credential::EtcdCA, &authority);
+        let identity = self.issue(&authority, "rotation", &[])?;
+        let options = ConnectOptions::new(&authority, &identity, self.timeouts).map_err(workload::Error::from)?;
         let node = observed.control_plane().first().map(|(node, _)| *node).unwrap_or_default();
-        let (mut etcd, _forward) = workload::forward_etcd(&client, node, &options).await?;
+        let mut etcd = self.pods.connect_etcd(&client, node, &options).await?;
         let root = preflight::flags(&observed.desired.config).find(|flag| flag.name == "etcd-prefix");
         let root = format!("/{}", root.map_or("registry", |flag| flag.value.trim_matches('/')));
         // With a wrong prefix, no value would be found.
-        if etcd.get(&format!("{root}/namespaces/{KUBE_SYSTEM}")).await.map_err(workload::Error::from)?.is_none() {
+        let mut has_objects = false;
+        etcd.scan(&format!("{root}/namespaces"), &mut |_, _| has_objects = true)
+            .await
+            .map_err(workload::Error::from)?;
+        if !has_objects {
             return Ok(Some(blocked(format!(
                 "etcd has no objects below {root}: set etcd-prefix in extraArgs of the API server"
             ))));
@@ -59,7 +65,7 @@ impl RotationReconciler {
         let (mut left, mut refused) = (0, Vec::new());
         for resource in keys::encrypted_resources(new).unwrap_or_default() {
             let (folder, mut old) = (format!("{root}/{resource}"), Vec::new());
-            let visit = |key: &[u8], value: &[u8]| {
+            let mut visit = |key: &[u8], value: &[u8]| {
                 if !value.starts_with(prefix.as_bytes()) {
                     left += 1;
                     old.extend(
@@ -67,7 +73,7 @@ impl RotationReconciler {
                     );
                 }
             };
-            etcd.scan(&folder, visit).await.map_err(workload::Error::from)?;
+            etcd.scan(&folder, &mut visit).await.map_err(workload::Error::from)?;
             let kind = if resource == "secrets" {
                 ApiResource::erase::<Secret>(&())
             } else {
@@ -90,14 +96,6 @@ impl RotationReconciler {
         }
         Ok((left > 0).then(|| waiting(format!("Encrypting {left} objects with the new key"))))
     }
-
-    fn etcd_options(&self, authority: &KeyPair) -> Result<ConnectOptions, ReconcileError> {
-        let client = etcd::issue_client(authority, self.clock.now())
-            .map_err(|error| ReconcileError::transient(error.to_string()))?;
-        let tls =
-            etcd::client_config(authority.certificate.as_bytes(), client.certificate.as_bytes(), client.key.as_bytes());
-        Ok(ConnectOptions { tls: tls.map_err(workload::Error::from)?, timeouts: self.timeouts })
-    }
 }
 
 /// Returns the ID of a public key in tokens.
@@ -109,7 +107,7 @@ pub(super) fn key_id(public: &str) -> String {
 async fn old_tokens(client: &Client, old: &KeyPair) -> Progress {
     let tokens = ListParams::default().fields("type=kubernetes.io/service-account-token");
     let is_old = |secret: &&Secret| {
-        let header = URL_SAFE_NO_PAD.decode(keys::text(secret, "token").split('.').next().unwrap_or_default());
+        let header = URL_SAFE_NO_PAD.decode(text(secret, "token").split('.').next().unwrap_or_default());
         let header: Value = serde_json::from_slice(&header.unwrap_or_default()).unwrap_or_default();
         header.is_object() && header["kid"].as_str().is_none_or(|id| id.is_empty() || id == key_id(&old.certificate))
     };

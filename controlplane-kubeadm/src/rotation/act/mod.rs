@@ -24,7 +24,7 @@ use serde_json::json;
 
 use super::{
     RotationReconciler,
-    decide::{Action, Report},
+    decide::{Action, Report, blocked, waiting},
     observe::Observed,
     record::{Record, State},
 };
@@ -47,14 +47,6 @@ pub const EFFECTS: &[&str] = &[
 
 /// Result of a step: what it waits for, or `None` if it has ended.
 type Progress = Result<Option<Report>, ReconcileError>;
-
-fn waiting(message: impl Into<String>) -> Report {
-    (reason::IN_PROGRESS, message.into())
-}
-
-fn blocked(message: impl Into<String>) -> Report {
-    (reason::BLOCKED, message.into())
-}
 
 impl RotationReconciler {
     pub(super) async fn act(&self, observed: &Observed, state: Option<&State>, action: Action) -> Progress {

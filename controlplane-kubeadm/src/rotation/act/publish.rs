@@ -8,17 +8,11 @@ use kube::{
     api::{ListParams, PostParams},
 };
 use kubeadm::kubeconfig;
-use manager::{ReconcileError, fault};
+use manager::{ReconcileError, fault, secrets::text};
 use operations::rotation::{Credential, Stage};
 
 use super::{
-    super::{
-        RotationReconciler,
-        decide::listed,
-        keys::{self, Generations},
-        observe::Observed,
-        record::State,
-    },
+    super::{RotationReconciler, decide::listed, keys::Generations, observe::Observed, record::State},
     Progress,
     replace::control_plane_pods,
     waiting,
@@ -62,7 +56,7 @@ impl RotationReconciler {
         stage: Stage,
     ) -> Result<(), ReconcileError> {
         let found = self.secret(observed, &kubeconfig::secret_name(&observed.key.name)).await?;
-        let (stored, wanted) = (keys::text(&found, "value"), both.at(Some(stage.max(Stage::Switch))));
+        let (stored, wanted) = (text(&found, "value"), both.at(Some(stage.max(Stage::Switch))));
         let authorities = kubeconfig::authorities(&stored);
         let is_old = |certificate: &String| pki::is_issued_by(certificate, &both.old.certificate);
         // Users may have pointed it at a proxy with another CA.

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     Api, Client, ResourceExt,
-    api::{ApiResource, DynamicObject, EvictParams, GroupVersionKind, ListParams, Patch, PatchParams},
+    api::{EvictParams, ListParams, Patch, PatchParams},
 };
 use manager::{ReconcileError, fault};
 use serde_json::{Value, json};
@@ -19,6 +19,7 @@ use super::{
     },
     Progress, blocked, waiting,
 };
+use crate::external_objects::core_api;
 
 /// Time in which core begins a rollout.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(1);
@@ -63,9 +64,7 @@ impl RotationReconciler {
             let single = blocked(format!("The old workers {} have no MachineDeployment: replace them", listed(old)));
             return Ok(if remaining.is_empty() { in_progress } else { single });
         };
-        let kind =
-            ApiResource::from_gvk(&GroupVersionKind::gvk(cluster_api::v1beta2::GROUP, "v1beta2", "MachineDeployment"));
-        let api = Api::<DynamicObject>::namespaced_with(self.writer.client().clone(), &observed.key.namespace, &kind);
+        let api = core_api(self.writer.client(), "MachineDeployment", &observed.key.namespace);
         let now = observed.facts.now;
         match rollout(&api.get(name).await?.data, state.record.step_since, now) {
             Rollout::Runs => {}

@@ -7,6 +7,7 @@ use crypto::pki::CA_DAYS;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kubeadm::{
+    api::v1beta2::KubeadmConfigTemplate,
     kubeconfig,
     pki::Purpose,
     rotation::{REVISION, revision},
@@ -25,7 +26,7 @@ use super::{
     },
     Progress, blocked,
 };
-use crate::external_objects::ExternalObjects;
+use crate::external_objects::{machine_pools, of_cluster};
 
 fn conflict(key: &ObjectKey) -> ReconcileError {
     ReconcileError::new(ErrorCategory::Conflict, format!("Secret {} has changed", key.name))
@@ -65,10 +66,15 @@ impl RotationReconciler {
             })
         });
         let unknown: Vec<_> = unknown.map(|(machine, _)| machine.name_any()).collect();
-        let pools =
-            ExternalObjects::new(self.writer.client().clone(), Arc::clone(&self.clock)).machine_pools(cluster).await?;
+        let pools = machine_pools(self.writer.client(), cluster).await?;
         if let Err(refusal) = preflight::of_cluster(&spec.credentials, admin.as_deref(), &unknown, &pools) {
             return Ok(Some(blocked(refusal)));
+        }
+        if spec.credentials.contains(&Credential::ClusterCA) {
+            let templates = self.worker_templates(cluster).await?;
+            if let Err(refusal) = templates.iter().try_for_each(preflight::of_template) {
+                return Ok(Some(blocked(refusal)));
+            }
         }
         let days = observed.desired.cluster_configuration().and_then(|it| it.ca_certificate_validity_period_days);
         let generate = move |(credential, old)| Generations::new(credential, old, days.unwrap_or(CA_DAYS), now);
@@ -78,6 +84,18 @@ impl RotationReconciler {
         let authority = self.secret(observed, &Purpose::ClusterCa.secret_name(&cluster.name)).await?;
         let state = State { record: Record::new(spec, revision(&*authority), now), keys };
         fault::around("start-rotation", self.store(observed, &state)).await.map(|()| None)
+    }
+
+    /// Returns the templates from which the `MachineDeployments` of a cluster create workers.
+    async fn worker_templates(&self, cluster: &ObjectKey) -> Result<Vec<KubeadmConfigTemplate>, ReconcileError> {
+        let (api, mut templates) = (self.writer.api::<KubeadmConfigTemplate>(&cluster.namespace), Vec::new());
+        for deployment in of_cluster(self.writer.client(), "MachineDeployment", cluster).await? {
+            let reference = &deployment.data["spec"]["template"]["spec"]["bootstrap"]["configRef"];
+            if let Some(name) = reference["name"].as_str().filter(|_| reference["kind"] == "KubeadmConfigTemplate") {
+                templates.extend(api.get_opt(name).await?);
+            }
+        }
+        Ok(templates)
     }
 
     pub(super) async fn record(
@@ -95,11 +113,13 @@ impl RotationReconciler {
     async fn store(&self, observed: &Observed, state: &State) -> Result<(), ReconcileError> {
         let (key, mut secret) = (state_key(&observed.key), observed.secret.as_deref().cloned().unwrap_or_default());
         state.write(&mut secret);
-        secret.metadata.owner_references = Some(vec![owner::reference(&*observed.cluster)]);
+        (secret.metadata.namespace, secret.metadata.name) = (Some(key.namespace.clone()), Some(key.name.clone()));
+        let owners = vec![owner::reference(&*observed.cluster)];
+        self.writer.confirm_owners(&secret.metadata, &owners).await?;
+        secret.metadata.owner_references = Some(owners);
         if observed.secret.is_some() {
             return self.writer.replace_secret(&secret).await;
         }
-        (secret.metadata.namespace, secret.metadata.name) = (Some(key.namespace.clone()), Some(key.name.clone()));
         secret.type_ = Some(SECRET_TYPE.to_owned());
         self.writer.create(&secret).await?.map(drop).ok_or_else(|| conflict(&key))
     }

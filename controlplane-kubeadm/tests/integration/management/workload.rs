@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use controlplane_kubeadm::workload::{Error, EtcdConnection, PodConnector};
+use controlplane_kubeadm::workload::{Error, EtcdConnection, PodConnector, Visitor, probe};
+use crypto::pki::{EncryptionAlgorithm, KeyPair, generate_ca};
 use etcd::{ConnectOptions, EtcdClusterView, EtcdMember};
 use futures::future::{BoxFuture, ready};
-use jiff::Timestamp;
 use kube_model::{NumberedSources, Options, Server};
 use manager::workload::WorkloadClient;
 use parking_lot::Mutex;
@@ -123,13 +123,20 @@ impl PodConnector for Connections {
         Box::pin(ready(self.reach(node).map(|()| connected())))
     }
 
-    fn read_certificate_expiry<'a>(
+    fn ask<'a>(
         &'a self,
         _: &'a WorkloadClient,
-        node: &'a str,
-        _: u16,
-    ) -> BoxFuture<'a, Result<Timestamp, Error>> {
-        Box::pin(ready(self.reach(node).map(|()| "2100-01-01T00:00:00Z".parse().unwrap())))
+        server: &'a probe::Server,
+        _: Option<&'a KeyPair>,
+        _: probe::Request<'a>,
+    ) -> BoxFuture<'a, Result<probe::Answer, Error>> {
+        let issued = "2099-12-31T00:00:00Z".parse().unwrap();
+        let certificate = generate_ca("server", EncryptionAlgorithm::EcdsaP256, 1, issued).unwrap().certificate;
+        Box::pin(ready(self.reach(&server.node).map(|()| probe::Answer {
+            certificate,
+            accepts: false,
+            body: String::new(),
+        })))
     }
 }
 
@@ -150,6 +157,10 @@ impl EtcdConnection for Connections {
                 view.leader = view.members.first().map_or(0, |member| member.id);
             }
         })))
+    }
+
+    fn scan<'a>(&'a mut self, _: &'a str, _: Visitor<'a>) -> BoxFuture<'a, Result<(), etcd::Error>> {
+        Box::pin(ready(Ok(())))
     }
 
     fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), etcd::Error>> {

@@ -1,17 +1,19 @@
-//! The add-on for backups, as far as a restore depends on it.
+//! The add-on for backups, as far as restores and rotations depend on it.
 
 use std::{sync::Arc, time::Duration};
 
+use manager::clock::Clock;
 use operations::{
     EtcdRestore,
     record::{SOURCE, Source},
     restore::{Phase, SNAPSHOT_READY},
 };
 use serde::Deserialize;
+use serde_json::json;
 
 use super::{Model, workload::WorkloadCluster};
 use crate::{
-    kinds::{MACHINE, RESTORE},
+    kinds::{BACKUP, MACHINE, RESTORE},
     store::{Store, is_true, text},
 };
 
@@ -20,9 +22,24 @@ pub struct Backup {
     pub workload: Arc<WorkloadCluster>,
 }
 
+impl Backup {
+    /// Returns whether a request waits for its time.
+    fn take_snapshot(&self) -> bool {
+        let Some(backup) = self.store.get(BACKUP, "c") else { return false };
+        let (requested, now) = (text(&backup, "/spec/requestedAt"), self.store.journal().clock().now());
+        let now = now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+        let is_open = requested > backup["status"]["snapshots"][0]["time"].as_str().unwrap_or_default();
+        if is_open && *requested <= *now {
+            let snapshot = json!({"name": now, "time": now, "revision": 1, "size": 1, "version": "v1.34.5", "secrets": "Readable"});
+            self.store.merge_status(BACKUP, "c", json!({"snapshots": [snapshot]}));
+        }
+        is_open
+    }
+}
+
 impl Model for Backup {
     fn step(&mut self) -> Option<Duration> {
-        let mut has_work = false;
+        let mut has_work = self.take_snapshot();
         for object in self.store.list(RESTORE) {
             let Ok(restore) = EtcdRestore::deserialize(&*object) else { continue };
             if restore.spec.snapshot.is_none() || restore.phase().is_final() {

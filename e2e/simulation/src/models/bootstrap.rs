@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use cluster_api::labels::CONTROL_PLANE;
+use kubeadm::rotation::REVISION;
 use serde_json::{Value, json};
 
-use super::Model;
+use super::{Model, keyring};
 use crate::{
     kinds::{CLUSTER, KUBEADM_CONFIG, SECRET},
     store::{Store, at, flag, is_deleting, items, text},
@@ -41,17 +43,21 @@ impl Bootstrap {
             "apiVersion": KUBEADM_CONFIG.api_version(), "kind": "KubeadmConfig", "name": name,
             "uid": text(config, "/metadata/uid"), "controller": true,
         });
-        let mut data = if joins { join_data(true) } else { init_data() };
+        let is_control_plane = config["metadata"]["labels"].get(CONTROL_PLANE).is_some();
+        let mut data = if joins { join_data(is_control_plane) } else { init_data() };
         if config["metadata"]["annotations"].get("controlplane.cluster.x-k8s.io/restore").is_some() {
             data = data.replace("runcmd:\n", "runcmd:\n  - receive-etcd\n");
         }
-        self.store.create(
-            SECRET,
-            json!({
-                "metadata": {"name": name, "ownerReferences": [owner]},
-                "stringData": {"value": data, "format": "cloud-config"},
-            }),
-        );
+        // After a move, the Secret exists.
+        if self.store.get(SECRET, name).is_none() {
+            let revision = self.store.get(SECRET, "c-ca").map(|ca| ca["metadata"]["annotations"][REVISION].clone());
+            if let Some(revision) = revision.filter(Value::is_string) {
+                self.store.merge(KUBEADM_CONFIG, name, json!({"metadata": {"annotations": {REVISION: revision}}}));
+            }
+            let (metadata, copied) = (json!({"name": name, "ownerReferences": [owner]}), keyring::copy(&self.store));
+            let data = json!({"value": data, "format": "cloud-config"});
+            self.store.create(SECRET, json!({"metadata": metadata, "data": copied, "stringData": data}));
+        }
         let status = json!({"dataSecretName": name, "initialization": {"dataSecretCreated": true}});
         self.store.merge_status(KUBEADM_CONFIG, name, status);
     }

@@ -5,9 +5,12 @@
 pub mod backup;
 pub mod bootstrap;
 pub mod core;
+pub mod credentials;
+pub mod deployment;
 pub mod etcd;
 pub mod health_check;
 pub mod infrastructure;
+pub mod keyring;
 pub mod kubeadm;
 pub mod pods;
 pub mod site;

@@ -1,38 +1,55 @@
 //! Connections of the control plane provider to etcd: port-forwards to its Pods, and direct ones to its hosts.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, LazyLock},
+};
 
 use ::etcd::{self as client, ConnectOptions, EtcdClusterView, peer};
-use controlplane_kubeadm::workload::{Answer, Error, EtcdConnection, MachineConnector, PodConnector};
+use controlplane_kubeadm::workload::{Answer, Error, EtcdConnection, MachineConnector, PodConnector, Visitor, probe};
+use crypto::pki::{self, EncryptionAlgorithm, KeyPair};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
 use manager::workload::WorkloadClient;
 
 use super::{
+    credentials::Credentials,
     etcd::{EtcdError, Member},
     workload::WorkloadCluster,
 };
 use crate::{faults::CallFault, journal::Violation, network::Network};
 
 const ETCD_VERSION: &str = "3.6.5";
-/// Expiry of all certificates, after the end of every world.
-const CERTIFICATE_EXPIRY: &str = "2030-01-01T00:00:00Z";
+/// The certificate of all servers in a world without a model of credentials. It expires after the end of every world.
+static CERTIFICATE: LazyLock<Option<String>> = LazyLock::new(|| {
+    let issued = pki::generate_ca("server", EncryptionAlgorithm::EcdsaP256, 36_500, Timestamp::UNIX_EPOCH);
+    issued.ok().map(|pair| pair.certificate)
+});
 
+#[derive(Clone)]
 pub struct ModelPods {
-    network: Arc<Network>,
-    workload: Arc<WorkloadCluster>,
+    pub network: Arc<Network>,
+    pub workload: Arc<WorkloadCluster>,
+    pub credentials: Option<Arc<Credentials>>,
 }
 
 impl ModelPods {
-    pub fn new(network: &Arc<Network>, workload: &Arc<WorkloadCluster>) -> Arc<Self> {
-        Arc::new(Self { network: Arc::clone(network), workload: Arc::clone(workload) })
-    }
-
     /// Calls the Pod of a node.
     async fn call<T>(
         &self,
         call: &'static str,
         node: &str,
+        work: impl FnOnce() -> Result<T, EtcdError>,
+    ) -> Result<T, client::Error> {
+        self.call_host(call, node, true, work).await
+    }
+
+    /// Calls a static Pod, or the kubelet.
+    async fn call_host<T>(
+        &self,
+        call: &'static str,
+        node: &str,
+        is_pod: bool,
         work: impl FnOnce() -> Result<T, EtcdError>,
     ) -> Result<T, client::Error> {
         let (network, entry) = (&self.network, format!("etcd on {node}: {call}"));
@@ -43,7 +60,7 @@ impl ModelPods {
             network.journal.record(&network.instance, entry, "refused");
             return Err(failed("Unavailable: etcdserver: request timed out".to_owned()));
         }
-        if !self.workload.has_pods(node) {
+        if !self.workload.has_kubelet(node) || is_pod && !self.workload.has_pods(node) {
             network.journal.record(&network.instance, entry, "the member does not run");
             return Err(lost());
         }
@@ -64,21 +81,27 @@ impl PodConnector for ModelPods {
     ) -> BoxFuture<'a, Result<Box<dyn EtcdConnection>, Error>> {
         async move {
             self.call("connect", node, || Ok(())).await?;
-            let pods = Self { network: Arc::clone(&self.network), workload: Arc::clone(&self.workload) };
-            Ok(Box::new(ModelConnection { pods, node: node.to_owned() }) as Box<dyn EtcdConnection>)
+            Ok(Box::new(ModelConnection { pods: self.clone(), node: node.to_owned() }) as Box<dyn EtcdConnection>)
         }
         .boxed()
     }
 
-    fn read_certificate_expiry<'a>(
+    fn ask<'a>(
         &'a self,
         _: &'a WorkloadClient,
-        node: &'a str,
-        _: u16,
-    ) -> BoxFuture<'a, Result<Timestamp, Error>> {
+        server: &'a probe::Server,
+        identity: Option<&'a KeyPair>,
+        request: probe::Request<'a>,
+    ) -> BoxFuture<'a, Result<probe::Answer, Error>> {
+        let answer = move || match &self.credentials {
+            Some(credentials) => credentials.answer(server, identity, request),
+            None => Some(probe::Answer { certificate: CERTIFICATE.clone()?, accepts: false, body: String::new() }),
+        };
         async move {
-            self.call("read certificate", node, || Ok(())).await?;
-            CERTIFICATE_EXPIRY.parse().map_err(|_| Error::Content("the certificate is invalid".to_owned()))
+            let answer = self
+                .call_host("read certificate", &server.node, server.port != probe::KUBELET_PORT, || Ok(answer()))
+                .await?;
+            answer.filter(|_| server.pod.is_some()).ok_or_else(|| Error::Content("no response".to_owned()))
         }
         .boxed()
     }
@@ -183,6 +206,18 @@ impl EtcdConnection for ModelConnection {
             self.pods.call("remove member", &self.node, remove).await
         }
         .boxed()
+    }
+
+    fn scan<'a>(&'a mut self, folder: &'a str, visit: Visitor<'a>) -> BoxFuture<'a, Result<(), client::Error>> {
+        let connection = &*self;
+        let scan = move || {
+            let stored = connection.pods.credentials.iter().flat_map(|credentials| credentials.stored());
+            stored
+                .filter(|(key, _)| key.starts_with(folder))
+                .for_each(|(key, value)| visit(key.as_bytes(), value.as_bytes()));
+            Ok(())
+        };
+        connection.pods.call("read values", &connection.node, scan).boxed()
     }
 
     fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), client::Error>> {

@@ -471,9 +471,10 @@ impl WorkloadCluster {
         for component in ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"] {
             let pod = format!("{component}-{name}");
             let labels = json!({"tier": "control-plane", "component": component});
+            let metadata = json!({"name": pod, "labels": labels, "annotations": {"kubernetes.io/config.mirror": ""}});
             let containers = json!([{"name": component, "image": component}]);
             let spec = json!({"nodeName": name, "containers": containers});
-            self.store.create(POD, json!({"metadata": {"name": pod, "labels": labels}, "spec": spec}));
+            self.store.create(POD, json!({"metadata": metadata, "spec": spec}));
             let fails = component == "kube-apiserver" && state.defects.get(name) == Some(&Defect::FailingApiServer);
             let ready = json!([{"type": "Ready", "status": if fails { "False" } else { "True" }}]);
             self.store.merge_status(POD, &pod, json!({"phase": "Running", "conditions": ready}));

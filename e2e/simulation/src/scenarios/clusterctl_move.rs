@@ -7,14 +7,30 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::{
-    kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE, SECRET},
+    kinds::{
+        CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, DEPLOYMENT, KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE,
+        ROTATION, SECRET, SIM_CLUSTER, SIM_MACHINE, SIM_TEMPLATE,
+    },
     random::SeededRandom,
     store::{Kind, Store, is_deleting, text},
     world::World,
 };
 
 /// Order of creation: owners before their dependents. Objects are deleted in the opposite order.
-const ORDER: [Kind; 6] = [DCS_POOL, CLUSTER, SECRET, DCS_CLUSTER, MACHINE, DCS_MACHINE];
+const ORDER: &[Kind] = &[DCS_POOL, CLUSTER, SECRET, DCS_CLUSTER, MACHINE, DCS_MACHINE];
+/// The same for a control plane.
+const CONTROL_PLANE_ORDER: &[Kind] = &[
+    CLUSTER,
+    SIM_CLUSTER,
+    SIM_TEMPLATE,
+    KUBEADM_CONTROL_PLANE,
+    ROTATION,
+    DEPLOYMENT,
+    MACHINE,
+    KUBEADM_CONFIG,
+    SIM_MACHINE,
+    SECRET,
+];
 /// Maximum time between two kinds.
 const KIND_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum time between two writes to a deleted object.
@@ -26,32 +42,56 @@ const PAUSE: Duration = Duration::from_secs(100);
 pub(super) async fn run(world: &World, random: &SeededRandom, keeps_owners: bool) {
     let recreate = async {
         sleep(random.between(Duration::from_secs(1), KIND_INTERVAL)).await;
-        recreate(&world.user, random, keeps_owners).await;
+        recreate(&world.user, ORDER, random, keeps_owners).await;
     };
     tokio::join!(world.pause(PAUSE), recreate);
 }
 
+/// Moves a cluster with a control plane. Like `clusterctl`, it first waits until each Machine has a Node.
+pub(super) async fn with_control_plane(world: &World, random: &SeededRandom) {
+    let is_settled = |machine: &Value| !is_deleting(machine) && !text(machine, "/status/nodeRef/name").is_empty();
+    let recreate = async {
+        sleep(PAUSE / 2).await;
+        if world.user.list(MACHINE).iter().all(|machine| is_settled(machine)) {
+            world.journal.record_fault(world.user.actor(), "moves the cluster");
+            recreate(&world.user, CONTROL_PLANE_ORDER, random, true).await;
+            return true;
+        }
+        false
+    };
+    if !tokio::join!(world.pause(PAUSE), recreate).1 {
+        sleep(random.between(Duration::from_secs(1), 3 * KIND_INTERVAL)).await;
+        Box::pin(with_control_plane(world, random)).await;
+    }
+}
+
 /// Removes the finalizers of all objects, deletes them, and creates them with new UIDs and without status. Does nothing
 /// if an object is being deleted, because `clusterctl` refuses that.
-async fn recreate(user: &Store, random: &SeededRandom, keeps_owners: bool) {
+async fn recreate(user: &Store, order: &[Kind], random: &SeededRandom, keeps_owners: bool) {
     let of_kind = |kind: Kind| user.list(kind).into_iter().map(move |object| (kind, object));
-    let objects: Vec<_> = ORDER.into_iter().flat_map(of_kind).collect();
+    let objects: Vec<_> = order.iter().copied().flat_map(of_kind).collect();
     if objects.iter().any(|(_, object)| is_deleting(object)) {
         return;
     }
+    // The models of the other providers ignore pauses, so their objects move at once.
+    let wait = async |limit| {
+        if order == ORDER {
+            sleep(random.between(Duration::ZERO, limit)).await;
+        }
+    };
     for (kind, object) in objects.iter().rev() {
         let name = text(object, "/metadata/name");
         user.merge(*kind, name, json!({"metadata": {"annotations": deletion_annotations(object)}}));
-        sleep(random.between(Duration::ZERO, WRITE_INTERVAL)).await;
+        wait(WRITE_INTERVAL).await;
         user.merge(*kind, name, json!({"metadata": {"finalizers": null}}));
         // The model of core ignores pauses, and would add its finalizers again.
         if [DCS_POOL, DCS_CLUSTER, DCS_MACHINE].contains(kind) {
-            sleep(random.between(Duration::ZERO, WRITE_INTERVAL)).await;
+            wait(WRITE_INTERVAL).await;
         }
         user.delete(*kind, name);
     }
     let mut uids: BTreeMap<&str, Value> = BTreeMap::new();
-    for kind in ORDER {
+    for &kind in order {
         for (_, object) in objects.iter().filter(|(other, _)| *other == kind) {
             let name = text(object, "/metadata/name");
             let mut copy = without_status(object, &uids);
@@ -62,7 +102,7 @@ async fn recreate(user: &Store, random: &SeededRandom, keeps_owners: bool) {
             let created = user.get(kind, name).map(|created| created["metadata"]["uid"].clone());
             uids.insert(text(object, "/metadata/uid"), created.unwrap_or_default());
         }
-        sleep(random.between(Duration::ZERO, KIND_INTERVAL)).await;
+        wait(KIND_INTERVAL).await;
     }
 }
 

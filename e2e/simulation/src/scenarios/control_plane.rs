@@ -20,8 +20,8 @@ use crate::{
         SIM_TEMPLATE,
     },
     models::{
-        bootstrap::Bootstrap, health_check::HealthCheck, infrastructure::Infrastructure, pods::ModelPods,
-        workload::Defect,
+        bootstrap::Bootstrap, credentials::Credentials, health_check::HealthCheck, infrastructure::Infrastructure,
+        pods::ModelPods, workload::Defect,
     },
     random::SeededRandom,
     store::{Store, at, items, text},
@@ -31,6 +31,7 @@ use crate::{
 mod checks;
 mod mistakes;
 pub(super) mod recovery;
+pub(super) mod rotation;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "control-plane",
@@ -62,7 +63,7 @@ async fn run(world: World) -> Result<(), Violation> {
     let max_surge = u64::from(!random.one_in(3));
     let replicas = if max_surge == 0 { 3 } else { *random.choose(&[1, 1, 3]).unwrap_or(&1) };
     let mut configuration = Configuration { replicas, max_surge, has_health_check: !random.one_in(3), templates: 0 };
-    start(&world, &configuration);
+    start(&world, &configuration, None);
     create_cluster(&world.user, &configuration, random.one_in(2));
     if random.one_in(6) {
         delete_first_machine(&world, &random).await?;
@@ -88,7 +89,7 @@ async fn run(world: World) -> Result<(), Violation> {
 }
 
 /// Starts the models, the checks and the provider.
-fn start(world: &World, configuration: &Configuration) {
+fn start(world: &World, configuration: &Configuration, credentials: Option<Arc<Credentials>>) {
     let workload = &world.workload;
     workload.set_managed();
     let infrastructure = Infrastructure::new(
@@ -105,7 +106,7 @@ fn start(world: &World, configuration: &Configuration) {
     }
     // The provider reads the version of a kind from its definition.
     world.user.within("").create(DEFINITION, kinds::kubeadm_config());
-    common::add_object_checks(world, &[KUBEADM_CONTROL_PLANE]);
+    common::add_object_checks(world, &[KUBEADM_CONTROL_PLANE, kinds::ROTATION]);
     let (store, reported) = (world.store("checks"), Arc::clone(workload));
     world.journal.add_check(move || {
         if is_initialized(&store) {
@@ -119,8 +120,12 @@ fn start(world: &World, configuration: &Configuration) {
         Arc::new(move |manager, network| {
             let settings =
                 Settings { concurrency: 4, grace_period: Duration::from_secs(300), etcd: EtcdTimeouts::default() };
-            let connector = || ModelPods::new(network, &workload);
-            controlplane_kubeadm::register(manager, settings, connector(), connector());
+            let pods = ModelPods {
+                network: Arc::clone(network),
+                workload: Arc::clone(&workload),
+                credentials: credentials.clone(),
+            };
+            controlplane_kubeadm::register(manager, settings, Arc::new(pods.clone()), Arc::new(pods));
         }),
     );
 }

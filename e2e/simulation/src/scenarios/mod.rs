@@ -26,8 +26,14 @@ pub struct Scenario {
     pub run: fn(World) -> BoxFuture<'static, Result<(), Violation>>,
 }
 
-pub const ALL: &[Scenario] =
-    &[bootstrap::SCENARIO, control_plane::SCENARIO, control_plane::recovery::SCENARIO, dcs::SCENARIO, causes::SCENARIO];
+pub const ALL: &[Scenario] = &[
+    bootstrap::SCENARIO,
+    control_plane::SCENARIO,
+    control_plane::recovery::SCENARIO,
+    control_plane::rotation::SCENARIO,
+    dcs::SCENARIO,
+    causes::SCENARIO,
+];
 
 /// Password of the DCS site. It must not appear in statuses, annotations and logs.
 pub const PASSWORD: &str = "canary-9f3a5c";

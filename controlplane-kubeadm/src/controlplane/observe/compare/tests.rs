@@ -21,6 +21,22 @@ fn now() -> Timestamp {
     "2026-01-01T12:00:00Z".parse().unwrap()
 }
 
+/// Compares a Machine whose KubeadmConfig has this spec.
+fn rollout_reasons(
+    desired: &DesiredState,
+    machine: &Machine,
+    spec: Option<&KubeadmConfigSpec>,
+    infrastructure: Option<&ObjectMeta>,
+    now: Timestamp,
+) -> Vec<String> {
+    let config = spec.map(|spec| {
+        let mut config = objects::kubeadm_config(desired, "m", KubeadmCommand::Join);
+        config.spec.0 = spec.clone();
+        config
+    });
+    super::rollout_reasons(desired, machine, config.as_ref(), infrastructure, now)
+}
+
 fn machine() -> Machine {
     let mut machine = Machine::default();
     machine.spec.version = "v1.34.5-3".to_owned();

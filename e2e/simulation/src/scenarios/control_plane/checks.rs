@@ -1,6 +1,8 @@
 //! Checks of control planes.
 
-use cluster_api::labels::CLONED_FROM_NAME;
+use std::sync::Arc;
+
+use cluster_api::labels::{CLONED_FROM_NAME, DEPLOYMENT_NAME};
 use controlplane_kubeadm::api::names::FINALIZER;
 use serde_json::Value;
 
@@ -8,7 +10,7 @@ use super::TIMEOUT;
 use crate::{
     journal::Violation,
     kinds::{KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, SECRET, SIM_MACHINE, SIM_TEMPLATE},
-    store::{Store, finalizers, flag, is_deleting, is_true, items, text},
+    store::{Kind, Store, finalizers, flag, is_deleting, is_true, items, text},
     world::World,
 };
 
@@ -58,9 +60,13 @@ pub(super) async fn wait_until_updated(world: &World, replicas: u64) -> Result<(
         .await
 }
 
+fn of_control_plane(store: &Store, kind: Kind) -> Vec<Arc<Value>> {
+    store.list(kind).into_iter().filter(|object| object["metadata"]["labels"].get(DEPLOYMENT_NAME).is_none()).collect()
+}
+
 /// Checks number, version and template of the Machines. Returns their names.
 fn check_machines(store: &Store, control_plane: &Value, replicas: u64) -> Result<Vec<String>, String> {
-    let machines = store.list(MACHINE);
+    let machines = of_control_plane(store, MACHINE);
     let names: Vec<_> = machines.iter().map(|machine| text(machine, "/metadata/name").to_owned()).collect();
     if names.len() as u64 != replicas || machines.iter().any(|machine| is_deleting(machine)) {
         return Err(format!("the Machines are {names:?}, replicas is {replicas}"));
@@ -70,7 +76,7 @@ fn check_machines(store: &Store, control_plane: &Value, replicas: u64) -> Result
         return Err(format!("Machine {} does not have version {version}", text(old, "/metadata/name")));
     }
     let template = text(control_plane, "/spec/machineTemplate/spec/infrastructureRef/name");
-    for machine in store.list(SIM_MACHINE) {
+    for machine in of_control_plane(store, SIM_MACHINE) {
         if machine["metadata"]["annotations"][CLONED_FROM_NAME] != template {
             let name = text(&machine, "/metadata/name");
             return Err(format!("SimMachine {name} was not created from template {template}"));

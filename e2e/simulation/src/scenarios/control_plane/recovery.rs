@@ -38,7 +38,7 @@ async fn run(world: World) -> Result<(), Violation> {
     let is_repair = random.one_in(2);
     let replicas = if is_repair || random.one_in(3) { 3 } else { 1 };
     let configuration = Configuration { replicas, max_surge: 1, has_health_check: false, templates: 0 };
-    start(&world, &configuration);
+    start(&world, &configuration, None);
     world.start_controller("backup", Backup { store: world.store("backup"), workload: Arc::clone(&world.workload) });
     create_cluster(&world.user, &configuration, false);
     wait_until_updated(&world, replicas).await?;
