@@ -43,7 +43,10 @@ impl Violation {
     }
 }
 
-type Check = Arc<dyn Fn() -> Result<(), Violation> + Send + Sync>;
+/// Result of a step of a scenario.
+pub type Done = Result<(), Violation>;
+
+type Check = Arc<dyn Fn() -> Done + Send + Sync>;
 
 pub struct Journal {
     clock: SimClock,

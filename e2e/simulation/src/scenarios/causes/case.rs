@@ -1,9 +1,7 @@
 //! A fault with its cure.
 
 use super::story::Story;
-use crate::{journal::Violation, store::Kind};
-
-pub(super) type Done = Result<(), Violation>;
+use crate::{journal::Done, store::Kind};
 
 /// Causes a fault. Returns false if nothing can have it yet, and is then called again after the next change.
 type Inject = fn(&Story<'_>) -> bool;

@@ -11,11 +11,11 @@ use manager::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{
-    case::{Case, Done},
+    case::Case,
     story::{ADDED, AT_THE_SITE, Story},
 };
 use crate::{
-    journal::Violation,
+    journal::{Done, Violation},
     kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, MACHINE, SECRET},
     models::site::{COMPUTE_CLUSTER, Defect},
     scenarios::dcs,

@@ -196,6 +196,9 @@ pub(super) const CASES: &[Case] = &[
         |story| hide(story, "VM template", Reason::NotFound),
         AT_THE_SITE,
     ),
+    // Volumes are created first, on the datastore of the VM template.
+    Case::new_machine(DCS_POOL, "NotFound", |story| hide(story, "VM template", Reason::NotFound), AT_THE_SITE)
+        .with_disks(),
     Case::new_machine(
         DCS_MACHINE,
         "VMTemplateNotFound",

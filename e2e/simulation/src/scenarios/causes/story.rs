@@ -8,9 +8,9 @@ use kube_model::Propagation;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::case::{Cure, Done};
+use super::case::Cure;
 use crate::{
-    journal::Violation,
+    journal::{Done, Violation},
     kinds::{DCS_MACHINE, DCS_POOL, MACHINE, SECRET},
     models::site::{Defect, Site},
     scenarios::{dcs, user::User},

@@ -8,13 +8,11 @@ use serde_json::{Value, json};
 
 use super::{TIMEOUT, checks::wait_until_updated};
 use crate::{
-    journal::Violation,
+    journal::{Done, Violation},
     kinds::{CLUSTER, KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, SECRET, SIM_MACHINE, SIM_TEMPLATE},
     scenarios::user::{Mistake, User},
     store::{Store, is_deleting, items, text},
 };
-
-type Done = Result<(), Violation>;
 
 /// The state is the number of replicas.
 pub(super) const ALL: &[Mistake<u64>] = &[

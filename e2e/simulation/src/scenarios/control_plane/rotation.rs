@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::{Configuration, TIMEOUT, checks::wait_until_updated, common, create_cluster, start};
 use crate::{
     faults::RunSize,
-    journal::Violation,
+    journal::{Done, Violation},
     kinds::{
         self, BACKUP, CONFIG_TEMPLATE, DEFINITION, DEPLOYMENT, KUBEADM_CONTROL_PLANE, MACHINE, ROTATION, SECRET,
         SIGNING_REQUEST,
@@ -38,8 +38,6 @@ pub(in crate::scenarios) const SCENARIO: Scenario = Scenario {
 };
 
 const ENCRYPTION_KEY: &str = "canary-of-the-encryption";
-
-type Done = Result<(), Violation>;
 
 /// Returns how often a rotation of all credentials has an effect, at least.
 fn occurrences(effect: &str) -> u64 {

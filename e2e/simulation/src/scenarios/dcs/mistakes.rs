@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::{TIMEOUT, check_machines, create_cluster_objects, create_machine_of};
 use crate::{
-    journal::Violation,
+    journal::{Done, Violation},
     kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE},
     models::site::Site,
     scenarios::{
@@ -23,8 +23,6 @@ use crate::{
     },
     store::{Kind, finalizers, is_deleting, items, text},
 };
-
-type Done = Result<(), Violation>;
 
 pub(super) struct State {
     pub(super) site: Arc<Site>,
