@@ -24,7 +24,7 @@ pub(crate) struct Exceeded;
 #[derive(Debug)]
 pub(crate) struct Limiter {
     limit: RateLimit,
-    /// The tokens at a time. Requests that wait have taken theirs, so the number can be negative.
+    /// The tokens at a time. Each request that waits has taken one, so the number can be negative.
     tokens: Mutex<(f64, Instant)>,
 }
 
