@@ -299,7 +299,9 @@ impl Explainer<'_> {
             return None;
         }
         let has_node = |machine: &&MachineView<'_>| machine.object.data.pointer("/status/nodeRef").is_some();
-        let members: Vec<_> = group.machines.iter().filter(has_node).collect();
+        // A VM is deleted only after its member was removed.
+        let has_member = |machine: &&MachineView<'_>| machine.infrastructure.and_then(deleted).is_none();
+        let members: Vec<_> = group.machines.iter().filter(has_node).filter(has_member).collect();
         let loss = |machine: &&MachineView<'_>| {
             let infrastructure = machine.infrastructure?;
             let state = match condition(infrastructure, "VMProvisioned")?.reason {

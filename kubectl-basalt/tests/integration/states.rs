@@ -280,6 +280,11 @@ fn lose_quorum(type_: &str, reason: &str) {
     machine["metadata"]["annotations"]["infrastructure.cluster.x-k8s.io/dcs-record"] = json!(record);
     let text = text::why(&state.explain(None).unwrap(), state.now).unwrap();
     assert!(text.contains("demo-kcp-fp5rf is missing at the site"), "{text}");
+
+    for removed in ["DCSMachine/demo-kcp-84l6s", "DCSMachine/demo-kcp-fp5rf"] {
+        state.objects.get_mut(removed).unwrap()["metadata"]["deletionTimestamp"] = json!(state.now);
+    }
+    assert!(!text::why(&state.explain(None).unwrap(), state.now).unwrap().contains("quorum"));
 }
 
 #[test]
