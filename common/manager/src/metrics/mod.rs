@@ -240,7 +240,11 @@ impl Metrics {
             "Whether the API server of a workload cluster answers",
             self.connections.clone(),
         );
-        cache.register("healthcheck", "The same: a single failure ends a connection", self.connections.clone());
+        cache.register(
+            "healthcheck",
+            "Whether the last probe of a workload cluster has succeeded",
+            self.connections.clone(),
+        );
         cache.register("healthchecks", "Total number of probes of a workload cluster by result", self.probes.clone());
     }
 

@@ -53,6 +53,8 @@ pub async fn metrics_exist(
     missing.retain(|name| !from_objects.contains(name) && !name.starts_with("dcs_site_"));
     // Nor is there a backup. A test of the add-on checks its metrics.
     missing.retain(|name| !name.starts_with("etcdbackup_"));
+    // Nor a workload cluster. A test of the manager checks the metric of its connection.
+    missing.remove("capi_cluster_cache_connection_up");
     wait::until(TIMEOUT, async || {
         for (installed, _) in managers.iter() {
             let request = client.get(format!("https://127.0.0.1:{}/metrics", installed.diagnostics_port()));
