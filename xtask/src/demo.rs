@@ -72,7 +72,7 @@ fn announce(guests: Guests, needs: Needs, progress: &Progress) {
     progress.line(format!("On 2 cores, the cluster takes {creation}."));
     if !missing.is_empty() {
         let (count, cache) = (missing.len(), paths::cache());
-        let minutes = if has_nodes { 14 } else { 12 };
+        let minutes = if has_nodes { 15 } else { 12 };
         progress.line(format!(
             "Before, Basalt and {count} Go programs are built once, in about {minutes} minutes, into {}.",
             cache.display()
