@@ -94,7 +94,7 @@ impl RotationReconciler {
         Ok(None)
     }
 
-    pub(super) fn issue(&self, authority: &KeyPair, name: &str, groups: &[&str]) -> Result<KeyPair, ReconcileError> {
+    fn issue(&self, authority: &KeyPair, name: &str, groups: &[&str]) -> Result<KeyPair, ReconcileError> {
         let leaf =
             CertificateConfig { name, organisations: groups, dns: &[], addresses: &[], server: false, client: true };
         let issued = pki::issue_for(1, authority, &leaf, EncryptionAlgorithm::EcdsaP256, self.clock.now());

@@ -46,7 +46,8 @@ impl RotationReconciler {
         let (client, prefix) = (self.connect(observed).await?, keys::prefix_of_values(new));
         let authority = self.secret(observed, &keys::secret_name(Credential::EtcdCA, &observed.key.name)).await?;
         let authority = keys::read(Credential::EtcdCA, &authority);
-        let identity = self.issue(&authority, "rotation", &[])?;
+        let identity = etcd::issue_client(&authority, self.clock.now())
+            .map_err(|error| ReconcileError::transient(error.to_string()))?;
         let options = ConnectOptions::new(&authority, &identity, self.timeouts).map_err(workload::Error::from)?;
         let node = observed.control_plane().first().map(|(node, _)| *node).unwrap_or_default();
         let mut etcd = self.pods.connect_etcd(&client, node, &options).await?;
