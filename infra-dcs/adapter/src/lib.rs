@@ -10,6 +10,7 @@ pub mod import;
 mod inventory;
 pub mod iso;
 pub mod metrics;
+pub mod new_machines;
 pub mod orphans;
 mod output;
 pub mod profile;

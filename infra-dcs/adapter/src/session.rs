@@ -19,6 +19,7 @@ use serde_json::Value;
 use crate::{
     datastore_ranking::DatastoreRanking,
     metrics::MetricsRegistry,
+    new_machines::NewMachines,
     profile::{Feature, Profile},
     task_tracker::TaskTracker,
     vrm::{
@@ -42,6 +43,8 @@ pub struct Session {
     pub site: String,
     /// Tasks that the session follows.
     pub tasks: TaskTracker,
+    /// VMs that the session has just created.
+    pub new_machines: NewMachines,
     /// Share for boot media, unless they are uploaded to datastores.
     pub media_share: Option<MediaShare>,
     /// Directory where media shares are mounted.
@@ -135,6 +138,7 @@ impl Sessions {
             site_path: format!("/service/sites/{site}"),
             site,
             tasks: TaskTracker::default(),
+            new_machines: NewMachines::default(),
             media_share: request.media_share.filter(|share| !share.address.is_empty()),
             media_directory: self.media_directory.clone(),
             datastore_ranking: self.datastore_ranking(&request.endpoint),

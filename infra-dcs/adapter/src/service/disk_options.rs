@@ -149,7 +149,7 @@ pub(super) async fn read_targets(session: &Session, disks: &[(&str, u64)]) -> Re
 }
 
 async fn read_datastore(session: &Session, urn: &str) -> Result<wire::Datastore, MachineError> {
-    let store: wire::Datastore = match session.vrm.get_cached(&path_of(urn)?, &[]).await {
+    let store: wire::Datastore = match session.vrm.get_stable(&path_of(urn)?, &[]).await {
         // The call that uses the datastore returns a better error.
         Err(error) if error.reason == Reason::NotFound => wire::Datastore::default(),
         read => read?,

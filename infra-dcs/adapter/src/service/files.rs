@@ -80,12 +80,12 @@ impl<'a> Files<'a> {
     }
 
     /// Uploads a file, unless one with the same name and size exists. Returns the path by which it is attached to a
-    /// CD-ROM drive.
-    pub(super) async fn put(&self, name: &str, content: &[u8]) -> Result<String, MachineError> {
+    /// CD-ROM drive. `is_first` is whether no earlier call can have stored the file.
+    pub(super) async fn put(&self, name: &str, content: &[u8], is_first: bool) -> Result<String, MachineError> {
         let path = format!("{}@{name}", self.datastore_urn.rsplit(':').next().unwrap_or_default());
         let size = content.len() as u64;
         // File names are unique per content: a file with the same name and size is the same medium.
-        if let FileLookup::Present(file) = self.find(name).await? {
+        if !is_first && let FileLookup::Present(file) = self.find(name).await? {
             if file.size() == Some(size) {
                 return Ok(path);
             }

@@ -13,7 +13,7 @@ use dcs_proto::{
     v1::{
         Console, CreateMachineRequest, DeleteMachineRequest, Disk, DiskSpec, FindMachinesRequest, FindMachinesResponse,
         GetConsoleRequest, GetMachineRequest, GrowDiskRequest, Machine, MarkMachineRequest, MoveMachineRequest, Nic,
-        Owner, PowerOffRequest, PowerOnRequest, PowerState, ResetMachineRequest, Task,
+        Owner, PowerOffRequest, PowerOnRequest, PowerState, ResetMachineRequest, Task, TaskState,
     },
 };
 use reqwest::Method;
@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     fault,
+    new_machines::Drive,
     session::Session,
     vrm::{codes, codes::done, path_of, wire},
 };
@@ -39,20 +40,34 @@ pub(super) async fn create(session: &Session, request: CreateMachineRequest) -> 
     if request.attempt.is_empty() || owner.uid.is_empty() {
         return Err(MachineError::new(Reason::Invalid, "attempt and owner.uid: must not be empty"));
     }
-    if let Some(known) = find_by_attempt(session, &request.attempt, &request.name).await? {
+    // If the VM of this attempt has another name by now, the site refuses its UUID below.
+    if let Some(known) = find_by_name(session, &request.attempt, &request.name).await? {
         return adopt(session, &known).await;
     }
     let path = format!("{}/action/clone", path_of(&request.template_urn)?);
-    let template: wire::Vm = session.vrm.get_cached(&path_of(&request.template_urn)?, &[]).await?;
+    let template: wire::Vm = session.vrm.get_stable(&path_of(&request.template_urn)?, &[]).await?;
     let original = template.vm_config.disks.iter().flatten().find(|disk| disk.sequence_num == 1);
     let template_gib = original.map(|disk| disk.quantity_gb).unwrap_or_default();
     let size = |disk: &DiskSpec| if disk.size_gib == 0 { template_gib } else { disk.size_gib };
     let disks: Vec<_> = request.disks.iter().map(|disk| (disk.datastore_urn.as_str(), size(disk))).collect();
     let targets = disk_options::read_targets(session, &disks).await?;
     let body = |options| clone_body(&request, &owner, &template, &targets, options);
-    match disk_options::send(session, "vrm-clone", &path, &targets, body).await {
+    let sent = disk_options::send(session, "vrm-clone", &path, &targets, body).await;
+    if sent.as_ref().is_err_and(|error| error.reason != Reason::Busy) {
+        session.vrm.expire_stable();
+    }
+    match sent {
         Ok(started) => {
             let task = tasks::started(session, &started, "");
+            if let Ok(path) = path_of(&task.entity_urn) {
+                let is_empty = request.boot_media_path.is_empty() && template.cd_rom_status.as_deref() == Some("empty");
+                session.new_machines.insert(
+                    path,
+                    owner.clone(),
+                    &request.attempt,
+                    if is_empty { Drive::Unused } else { Drive::Unknown },
+                );
+            }
             session.datastore_ranking.record_creation(&task.id, disk_options::urns(&targets));
             Ok(task)
         }
@@ -70,22 +85,30 @@ pub(super) async fn create(session: &Session, request: CreateMachineRequest) -> 
     }
 }
 
-/// Returns the VM that an attempt created. VRM finds it by the UUID that the clone request set, and the description
-/// confirms it. Another VM with the same name is a conflict: both would use the same IP address.
+/// Returns the VM that an attempt created. VRM finds it by the UUID that the clone request set.
 async fn find_by_attempt(session: &Session, attempt: &str, name: &str) -> Result<Option<wire::Vm>, MachineError> {
     let path = format!("{}/vms", session.site_path);
-    let is_it =
-        |vm: &wire::Vm| vm.uuid.as_deref() == Some(attempt) || mark_of(vm).is_some_and(|(_, marked)| marked == attempt);
     let known: Vec<wire::Vm> = session.vrm.list(&path, &[("uuid", attempt)], "vms").await?;
-    if let Some(vm) = known.into_iter().find(is_it) {
-        return Ok(Some(vm));
+    match known.into_iter().find(|vm| is_of_attempt(vm, attempt)) {
+        Some(vm) => Ok(Some(vm)),
+        None => find_by_name(session, attempt, name).await,
     }
-    // Sites that ignore the UUID still keep the description, so search by name as well.
+}
+
+/// Sites that ignore the UUID still keep the description.
+fn is_of_attempt(vm: &wire::Vm, attempt: &str) -> bool {
+    vm.uuid.as_deref() == Some(attempt) || mark_of(vm).is_some_and(|(_, marked)| marked == attempt)
+}
+
+/// Returns the VM of an attempt if it has this name. Another VM with the name is a conflict: both would use the same IP
+/// address.
+async fn find_by_name(session: &Session, attempt: &str, name: &str) -> Result<Option<wire::Vm>, MachineError> {
+    let path = format!("{}/vms", session.site_path);
     let namesakes: Vec<wire::Vm> = session.vrm.list(&path, &[("name", name)], "vms").await?;
     let namesakes = namesakes.into_iter().filter(|vm| vm.name == name && vm.is_template != Some(true));
     let mut others = Vec::new();
     for vm in namesakes.filter(|vm| vm.status != "recycling") {
-        if is_it(&vm) {
+        if is_of_attempt(&vm, attempt) {
             return Ok(Some(vm));
         }
         others.push(vm);
@@ -202,9 +225,16 @@ pub(crate) fn mark_of(vm: &wire::Vm) -> Option<(Owner, String)> {
 pub(super) async fn get(session: &Session, request: GetMachineRequest) -> Result<Machine, MachineError> {
     let path = path_of(&request.urn)?;
     let vm: wire::Vm = session.vrm.get(&path, &[]).await?;
+    session.new_machines.confirm(&path, mark_of(&vm).map(|(owner, _)| owner).as_ref());
+    let has_succeeded = |task: &str| {
+        task.is_empty()
+            || session.tasks.get_recent(task, Duration::ZERO).is_some_and(|it| it.state() == TaskState::Done)
+    };
     // The status of the drive may not show a medium that is attached at the next power-on of a stopped VM.
-    let media = match vm.cd_rom_status.as_deref() {
-        Some("empty") | None if vm.status != "stopped" || vm.is_template == Some(true) => String::new(),
+    let media = match (vm.cd_rom_status.as_deref(), session.new_machines.drive(&path)) {
+        (Some("empty") | None, _) if vm.status != "stopped" || vm.is_template == Some(true) => String::new(),
+        (Some("empty"), Drive::Unused) => String::new(),
+        (Some("fill"), Drive::Attached { path, task }) if has_succeeded(&task) => path,
         _ => media_of(session, &path).await?,
     };
     Ok(translate(vm, media))
@@ -352,6 +382,14 @@ pub(super) async fn check_owner(
     belongs_to(&vm, asking).map(|()| Some(vm))
 }
 
+/// Like [`check_owner`], for the calls that start a new VM. One that was just created for the owner is not read.
+pub(super) async fn check_new_owner(session: &Session, path: &str, asking: Option<&Owner>) -> Result<(), MachineError> {
+    if asking.is_some_and(|asking| session.new_machines.belongs_to(path, asking)) {
+        return Ok(());
+    }
+    check_owner(session, path, asking).await.map(drop)
+}
+
 /// Fails if a VM has the mark of another object. `clusterctl move` changes the UID of an object, but not its name.
 fn belongs_to(vm: &wire::Vm, asking: Option<&Owner>) -> Result<(), MachineError> {
     match (mark_of(vm), asking) {
@@ -365,7 +403,7 @@ fn belongs_to(vm: &wire::Vm, asking: Option<&Owner>) -> Result<(), MachineError>
 
 pub(super) async fn power_on(session: &Session, request: PowerOnRequest) -> Result<Task, MachineError> {
     let machine = path_of(&request.urn)?;
-    check_owner(session, &machine, request.owner.as_ref()).await?;
+    check_new_owner(session, &machine, request.owner.as_ref()).await?;
     let path = format!("{machine}/action/start");
     let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], None);
     accept(session, fault::around("vrm-start", sent).await, done::STARTED, &request.urn)

@@ -14,11 +14,12 @@ use serde_json::{Value, json};
 
 use super::{
     files::Files,
-    machines::{accept, check_owner, media_of},
+    machines::{accept, check_new_owner, check_owner, media_of},
     share, tasks,
 };
 use crate::{
     fault, iso,
+    new_machines::Drive,
     profile::Feature,
     session::Session,
     vrm::{codes, codes::done, path_of, wire},
@@ -40,7 +41,11 @@ pub(super) async fn put(session: &Session, request: PutBootMediaRequest) -> Resu
                            mediaShare there, or save a new profile";
             return Err(MachineError::new(Reason::Unsupported, message));
         }
-        None => Files::on(session, &request.datastore_urn)?.put(name, &image).await?,
+        None => {
+            Files::on(session, &request.datastore_urn)?
+                .put(name, &image, session.new_machines.take_first_upload(&request.attempt))
+                .await?
+        }
     };
     Ok(BootMedia { path, datastore_urn: request.datastore_urn, size_bytes })
 }
@@ -71,17 +76,23 @@ fn image(request: &PutBootMediaRequest) -> Result<Vec<u8>, String> {
 
 pub(super) async fn attach(session: &Session, request: AttachBootMediaRequest) -> Result<Task, MachineError> {
     let machine = path_of(&request.machine_urn)?;
-    let vm = check_owner(session, &machine, request.owner.as_ref()).await?;
-    if vm.is_some_and(|vm| vm.status == "stopped") && session.lacks(Feature::MediaOnStopped).await {
+    if !session.lacks(Feature::MediaOnStopped).await {
+        check_new_owner(session, &machine, request.owner.as_ref()).await?;
+    } else if check_owner(session, &machine, request.owner.as_ref()).await?.is_some_and(|vm| vm.status == "stopped") {
         let error = MachineError::new(Reason::Conflict, "the site attaches media to running VMs only");
         return Err(error.about(RUNNING_DRIVE, &request.machine_urn));
     }
+    session.new_machines.set_drive(&machine, Drive::Unknown);
     match send_attach(session, &machine, &request.path).await {
         Err(error) if codes::is(&error, codes::WRONG_POWER) => {
             session.refused.lock().insert(Feature::MediaOnStopped);
             Err(error.about(RUNNING_DRIVE, &request.machine_urn))
         }
-        Ok(started) => Ok(tasks::started(session, &started, &request.machine_urn)),
+        Ok(started) => {
+            let task = tasks::started(session, &started, &request.machine_urn);
+            session.new_machines.set_drive(&machine, Drive::Attached { path: request.path, task: task.id.clone() });
+            Ok(task)
+        }
         Err(error) if codes::is(&error, done::MEDIA_ATTACHED) => {
             let present = media_of(session, &machine).await?;
             if present == request.path {
@@ -119,7 +130,9 @@ async fn send_attach(session: &Session, machine: &str, media: &str) -> Result<wi
 }
 
 pub(super) async fn detach(session: &Session, request: DetachBootMediaRequest) -> Result<Task, MachineError> {
-    let path = format!("{}/action/detachCdrom", path_of(&request.machine_urn)?);
+    let machine = path_of(&request.machine_urn)?;
+    session.new_machines.set_drive(&machine, Drive::Unknown);
+    let path = format!("{machine}/action/detachCdrom");
     let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], None);
     accept(session, fault::around("vrm-detach-media", sent).await, done::MEDIA_DETACHED, &request.machine_urn)
 }

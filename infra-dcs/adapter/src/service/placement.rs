@@ -64,6 +64,34 @@ fn capacity(cluster: wire::NamedObject, hosts: &[wire::Host]) -> ComputeCluster 
 }
 
 pub(super) async fn resolve(session: &Session, request: ResolvePlacementRequest) -> Result<Placement, MachineError> {
+    let mut placement = match resolve_names(session, request.clone()).await {
+        Ok(placement) if placement.unresolved.is_empty() => placement,
+        Err(error) if error.reason != Reason::NotFound => return Err(error),
+        // The object may have been added or replaced since it was cached.
+        _ => {
+            session.vrm.expire_stable();
+            resolve_names(session, request.clone()).await?
+        }
+    };
+    if !request.datastores.is_empty() {
+        let query: &[(&str, &str)] = &[("scope", &placement.compute_cluster_urn)];
+        let query = if placement.compute_cluster_urn.is_empty() { &[] } else { query };
+        let path = format!("{}/datastores", session.site_path);
+        let mut known: Vec<wire::Datastore> = session.vrm.list_cached(&path, query, "datastores").await?;
+        for wanted in &request.datastores {
+            let shown = known.clone();
+            let urn =
+                take(datastores::select(wanted, &mut known, &session.datastore_ranking), &mut placement.unresolved);
+            let warning = shown.iter().find(|store| store.urn == urn).and_then(datastores::almost_full);
+            placement.warnings.extend(warning.filter(|warning| !placement.warnings.contains(warning)));
+            placement.datastore_urns.push(urn);
+        }
+    }
+    Ok(placement)
+}
+
+/// Resolves all names but those of datastores.
+async fn resolve_names(session: &Session, request: ResolvePlacementRequest) -> Result<Placement, MachineError> {
     let mut placement = Placement::default();
     let (mut home, mut home_port_group) = (String::new(), None);
     let template = request.template.unwrap_or_default();
@@ -72,7 +100,7 @@ pub(super) async fn resolve(session: &Session, request: ResolvePlacementRequest)
             home = vm.cluster_urn.clone().unwrap_or_default();
             let primary = vm.vm_config.nics.iter().flatten().min_by_key(|nic| nic.sequence_num);
             home_port_group = primary.and_then(|nic| nic.port_group_urn.clone());
-            if let Err(problem) = templates::check_drive(&session.vrm.get_cached(&path_of(&vm.urn)?, &[]).await?) {
+            if let Err(problem) = templates::check_drive(&session.vrm.get_stable(&path_of(&vm.urn)?, &[]).await?) {
                 placement.unresolved.push(missing("VM template", &vm.name, Reason::Unsupported, problem));
             }
             placement.template = Some(describe(vm));
@@ -86,7 +114,7 @@ pub(super) async fn resolve(session: &Session, request: ResolvePlacementRequest)
         Some(reference) => {
             let listed: wire::UnpagedLists = session
                 .vrm
-                .get_cached(&format!("{}/clusters", session.site_path), &[("name", &reference.name)])
+                .get_stable(&format!("{}/clusters", session.site_path), &[("name", &reference.name)])
                 .await?;
             let found = exactly("compute cluster", &reference.name, listed.clusters);
             take(found, &mut placement.unresolved)
@@ -112,20 +140,6 @@ pub(super) async fn resolve(session: &Session, request: ResolvePlacementRequest)
         }
         let urn = take(found, &mut placement.unresolved);
         placement.port_group_urns.push(urn);
-    }
-    if !request.datastores.is_empty() {
-        let query: &[(&str, &str)] = &[("scope", &placement.compute_cluster_urn)];
-        let query = if placement.compute_cluster_urn.is_empty() { &[] } else { query };
-        let path = format!("{}/datastores", session.site_path);
-        let mut known: Vec<wire::Datastore> = session.vrm.list_cached(&path, query, "datastores").await?;
-        for wanted in &request.datastores {
-            let shown = known.clone();
-            let urn =
-                take(datastores::select(wanted, &mut known, &session.datastore_ranking), &mut placement.unresolved);
-            let warning = shown.iter().find(|store| store.urn == urn).and_then(datastores::almost_full);
-            placement.warnings.extend(warning.filter(|warning| !placement.warnings.contains(warning)));
-            placement.datastore_urns.push(urn);
-        }
     }
     Ok(placement)
 }
@@ -163,7 +177,7 @@ async fn template_of(session: &Session, name: &str, urn: &str) -> Result<Result<
     let urn = if urn.is_empty() {
         let path = format!("{}/vms", session.site_path);
         let found: Vec<wire::NamedObject> =
-            session.vrm.list_cached(&path, &[("isTemplate", "true"), ("name", name)], "vms").await?;
+            session.vrm.list_stable(&path, &[("isTemplate", "true"), ("name", name)], "vms").await?;
         match exactly(kind, name, found) {
             Ok(urn) => urn,
             Err(unresolved) => return Ok(Err(unresolved)),
@@ -171,7 +185,7 @@ async fn template_of(session: &Session, name: &str, urn: &str) -> Result<Result<
     } else {
         urn.to_owned()
     };
-    match session.vrm.get_cached::<wire::Vm>(&path_of(&urn)?, &[]).await {
+    match session.vrm.get_stable::<wire::Vm>(&path_of(&urn)?, &[]).await {
         Ok(vm) if vm.is_template == Some(true) => Ok(Ok(vm)),
         Ok(_) => Ok(Err(missing(kind, name, Reason::Invalid, format!("{name} is a virtual machine, not a template")))),
         Err(error) if error.reason == Reason::NotFound => {
@@ -211,7 +225,7 @@ async fn folder(session: &Session, name: &str) -> Result<Found, MachineError> {
     for part in name.split('/') {
         let path = format!("{}/folder", session.site_path);
         let query = [("parentObjUrn", parent.as_str()), ("type", "1")];
-        let found: Vec<wire::NamedObject> = session.vrm.list_cached(&path, &query, "folders").await?;
+        let found: Vec<wire::NamedObject> = session.vrm.list_stable(&path, &query, "folders").await?;
         match exactly("folder", part, found) {
             Ok(urn) => parent = urn,
             Err(unresolved) if part == name => return Ok(Err(unresolved)),
@@ -241,10 +255,10 @@ async fn port_group(
     }
     let path = format!("{}/dvswitchs", session.site_path);
     let switches = if switch_name.is_empty() {
-        let listed: wire::UnpagedLists = session.vrm.get_cached(&path, &[]).await?;
+        let listed: wire::UnpagedLists = session.vrm.get_stable(&path, &[]).await?;
         listed.dv_switchs.into_iter().map(|switch| switch.urn).collect()
     } else {
-        let listed: wire::UnpagedLists = session.vrm.get_cached(&path, &[("name", switch_name)]).await?;
+        let listed: wire::UnpagedLists = session.vrm.get_stable(&path, &[("name", switch_name)]).await?;
         match exactly("switch", switch_name, listed.dv_switchs) {
             Ok(urn) => vec![urn],
             Err(unresolved) => return Ok(Err(unresolved)),
@@ -253,7 +267,7 @@ async fn port_group(
     let mut groups: Vec<wire::NamedObject> = Vec::new();
     for switch in switches {
         let path = format!("{}/portgroups", path_of(&switch)?);
-        groups.append(&mut session.vrm.list_cached(&path, &[("portGroupName", port_group_name)], "portGroups").await?);
+        groups.append(&mut session.vrm.list_stable(&path, &[("portGroupName", port_group_name)], "portGroups").await?);
     }
     Ok(exactly("port group", port_group_name, groups).map_err(|unresolved| {
         let cure = match unresolved.reason() {

@@ -20,6 +20,9 @@ use crate::{
 /// Minimum and maximum interval between two polls of the running tasks. In between, the interval is a quarter of the
 /// age of the youngest task: starting a VM takes a second, cloning one takes minutes.
 const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(3));
+/// Number of running tasks from which they are polled with at most one of [`POLL_SHARE`] requests that the rate allows.
+const MANY_TASKS: usize = 3;
+const POLL_SHARE: u32 = 20;
 /// Time for which the progress of a running task is returned from the cache. Longer than the maximum poll interval.
 const PROGRESS_LIFETIME: Duration = Duration::from_secs(4);
 /// Maximum number of tasks per request. VRM accepts 100, but their URNs must fit into a URL.
@@ -124,10 +127,12 @@ pub(super) fn watch(
     tokio::spawn(async move {
         let mut last_poll = Instant::now();
         loop {
+            let is_busy = session.tasks.running().len() >= MANY_TASKS;
+            let shortest = if is_busy { session.vrm.rate().interval() * POLL_SHARE } else { Duration::ZERO };
             let pause = session
                 .tasks
                 .latest_start()
-                .map(|since| (since.elapsed() / 4).clamp(POLL_INTERVALS.0, POLL_INTERVALS.1));
+                .map(|since| (since.elapsed() / 4).max(shortest).clamp(POLL_INTERVALS.0, POLL_INTERVALS.1));
             tokio::select! {
                 () = tokio::time::sleep_until(last_poll + pause.unwrap_or_default()), if pause.is_some() => {}
                 () = session.tasks.wait_for_running() => continue,

@@ -104,6 +104,11 @@ impl Vrm {
         self.login.grant().await
     }
 
+    /// Returns the limit for calls to the site.
+    pub fn rate(&self) -> Rate {
+        self.rate_limiter.lock().rate()
+    }
+
     /// Metrics of the site.
     pub fn metrics(&self) -> &SiteMetrics {
         &self.metrics

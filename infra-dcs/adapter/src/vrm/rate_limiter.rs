@@ -23,6 +23,11 @@ impl Rate {
     pub const fn per_second(calls: NonZeroU32) -> Self {
         Self(calls)
     }
+
+    /// Returns the time between two calls.
+    pub fn interval(self) -> Duration {
+        Duration::from_secs(1) / self.0.get()
+    }
 }
 
 /// Rate limiter for one site.
@@ -50,6 +55,10 @@ impl RateLimiter {
         Self { rate, latest: now, reduced_until: now, overload: None }
     }
 
+    pub(super) fn rate(&self) -> Rate {
+        self.rate
+    }
+
     /// Returns the start time for the next call, or the remaining pause of an overloaded site.
     pub(super) fn schedule(&mut self, now: Instant) -> Result<Instant, Duration> {
         if let Some(overload) = &mut self.overload {
@@ -60,7 +69,7 @@ impl RateLimiter {
             self.latest = now;
             return Ok(now);
         }
-        let step = Duration::from_secs(1) / self.rate.0.get() * if now < self.reduced_until { 2 } else { 1 };
+        let step = self.rate.interval() * if now < self.reduced_until { 2 } else { 1 };
         let burst = step * self.rate.0.get().saturating_mul(BURST);
         self.latest = self.latest.max(now.checked_sub(burst).unwrap_or(now)) + step;
         Ok(self.latest)

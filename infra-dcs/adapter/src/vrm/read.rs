@@ -13,9 +13,12 @@ use super::{Effect, Vrm, decode};
 /// Maximum number of items per page. VRM refuses larger pages.
 const PAGE_SIZE: usize = 100;
 
-/// Time for which a cached response about templates, networks and the like is used. Machines are created in groups that
-/// need the same objects.
+/// Time for which a cached response about hosts, free space and the like is used. Machines are created in groups that need
+/// the same objects.
 const CACHE_LIFETIME: Duration = Duration::from_secs(5);
+
+/// That time for templates, folders and networks, until a request fails because of one.
+const STABLE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Maximum number of cached responses. When it is reached, the cache is cleared.
 const MAX_CACHED: usize = 256;
@@ -92,11 +95,10 @@ impl Vrm {
         }
     }
 
-    /// Reads a document that rarely changes, such as a template or a network. The response is cached for a few seconds
-    /// and shared between callers. Do not use it for VMs and volumes.
+    /// Reads a document that changes slowly, such as the site. The response is cached for a few seconds and shared between
+    /// callers. Do not use it for VMs and volumes.
     pub async fn get_cached<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, MachineError> {
-        let read = self.call(Method::GET, path, query, None, Effect::Read);
-        decode(path, self.read_cached(format!("{path}?{query:?}"), read).await?)
+        self.read_cached(CACHE_LIFETIME, path, query, None).await
     }
 
     /// Like [`Vrm::list`], with the cache of [`Vrm::get_cached`].
@@ -106,16 +108,39 @@ impl Vrm {
         query: &[(&str, &str)],
         items: &str,
     ) -> Result<Vec<T>, MachineError> {
-        let read = async { self.list(path, query, items).await.map(Value::Array) };
-        decode(path, self.read_cached(format!("{path}?{query:?}#{items}"), read).await?)
+        self.read_cached(CACHE_LIFETIME, path, query, Some(items)).await
     }
 
-    /// Returns a cached response, or reads a new one. Concurrent callers wait for the same request.
-    async fn read_cached(
+    /// Like [`Vrm::get_cached`], for documents that only administrators change.
+    pub async fn get_stable<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, MachineError> {
+        self.read_cached(STABLE_LIFETIME, path, query, None).await
+    }
+
+    /// Like [`Vrm::list`], with the cache of [`Vrm::get_stable`].
+    pub async fn list_stable<T: DeserializeOwned>(
         &self,
-        name: String,
-        read: impl Future<Output = Result<Value, MachineError>>,
-    ) -> Result<Value, MachineError> {
+        path: &str,
+        query: &[(&str, &str)],
+        items: &str,
+    ) -> Result<Vec<T>, MachineError> {
+        self.read_cached(STABLE_LIFETIME, path, query, Some(items)).await
+    }
+
+    /// Drops the responses that are only cached because they are stable.
+    pub fn expire_stable(&self) {
+        let is_old = |response: &CachedResponse| response.at.elapsed() >= CACHE_LIFETIME;
+        self.cache.lock().retain(|_, slot| !slot.try_lock().is_ok_and(|known| known.as_ref().is_some_and(is_old)));
+    }
+
+    /// Returns a cached document or list of `items`, or reads it. Concurrent callers wait for the same request.
+    async fn read_cached<T: DeserializeOwned>(
+        &self,
+        lifetime: Duration,
+        path: &str,
+        query: &[(&str, &str)],
+        items: Option<&str>,
+    ) -> Result<T, MachineError> {
+        let name = format!("{path}?{query:?}#{items:?}");
         let slot = {
             let mut cache = self.cache.lock();
             if cache.len() >= MAX_CACHED {
@@ -124,11 +149,14 @@ impl Vrm {
             Arc::clone(cache.entry(name).or_default())
         };
         let mut known = slot.lock().await;
-        if let Some(response) = known.as_ref().filter(|response| response.at.elapsed() < CACHE_LIFETIME) {
-            return Ok(response.value.clone());
+        if let Some(response) = known.as_ref().filter(|response| response.at.elapsed() < lifetime) {
+            return decode(path, response.value.clone());
         }
-        let value = read.await?;
+        let value = match items {
+            Some(items) => Value::Array(self.list(path, query, items).await?),
+            None => self.call(Method::GET, path, query, None, Effect::Read).await?,
+        };
         *known = Some(CachedResponse { at: Instant::now(), value: value.clone() });
-        Ok(value)
+        decode(path, value)
     }
 }
