@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-#[tokio::main]
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     match bootstrap_kubeadm::run(manager::cli::parse()).await {
         Ok(()) => ExitCode::SUCCESS,

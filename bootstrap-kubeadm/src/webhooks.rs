@@ -31,7 +31,9 @@ pub fn routes(ignition: bool) -> Webhooks {
         .validate("/validate-bootstrap-cluster-x-k8s-io-v1beta2-kubeadmconfig", config)
         .validate("/validate-bootstrap-cluster-x-k8s-io-v1beta2-kubeadmconfigtemplate", template)
         .mutate("/mutate-bootstrap-cluster-x-k8s-io-v1beta2-kubeadmconfigtemplate", default_template)
-        .convert("/convert", |object, desired| conversion::convert(object, desired).map_err(|error| error.to_string()))
+        .convert("/convert", |object, desired| async move {
+            conversion::convert(object, &desired).map_err(|error| error.to_string())
+        })
 }
 
 type Validate = fn(&Request) -> Result<Vec<String>, Vec<FieldError>>;

@@ -13,26 +13,31 @@ use kube::{
     api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Preconditions},
     core::Version,
 };
-use manager::{ErrorCategory, ObjectKey, ReconcileError, clock::Clock};
+use manager::{ErrorCategory, ObjectKey, ReconcileError, clock::Clock, informer::LAST_APPLIED, rechecks::HOURLY};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 /// Contract labels in order of preference.
 const CONTRACT_LABELS: [&str; 2] = ["cluster.x-k8s.io/v1beta2", "cluster.x-k8s.io/v1beta1"];
-/// How long the API version of a kind and the metadata of an object are cached. Both change rarely, and writes by this
-/// provider drop the cached entry.
+/// How long the API version of a kind is cached.
 const CACHE_TTL: Duration = Duration::from_secs(600);
 /// Requeue interval while a CRD or its contract label is missing.
 const CRD_RETRY: Duration = Duration::from_secs(10);
 
-type CacheMap<T> = Mutex<HashMap<(ContractReference, String), (Duration, T)>>;
+/// Metadata of objects by reference and namespace, with the time of its read.
+#[derive(Default)]
+struct CachedMetadata {
+    objects: HashMap<(ContractReference, String), (Duration, Arc<ObjectMeta>)>,
+    /// Time at which expired entries were last removed.
+    last_cleanup: Duration,
+}
 
 /// Reads and writes objects of kinds that are known only by reference.
 pub struct ExternalObjects {
     client: Client,
     clock: Arc<dyn Clock>,
     resources: Mutex<HashMap<(String, String), (Duration, ApiResource)>>,
-    metadata: CacheMap<Arc<ObjectMeta>>,
+    metadata: Mutex<CachedMetadata>,
 }
 
 impl ExternalObjects {
@@ -88,10 +93,14 @@ impl ExternalObjects {
         reference: &ContractReference,
         namespace: &str,
     ) -> Result<Option<DynamicObject>, ReconcileError> {
-        Ok(self.api(reference, namespace).await?.get_opt(&reference.name).await?)
+        let found = self.api(reference, namespace).await?.get_opt(&reference.name).await?;
+        if found.is_none() {
+            self.forget(reference, namespace);
+        }
+        Ok(found)
     }
 
-    /// Returns the metadata of an object, at most [`CACHE_TTL`] old. Missing objects are not cached.
+    /// Returns the metadata of an object, at most an hour old. Missing objects are not cached.
     pub async fn metadata(
         &self,
         reference: &ContractReference,
@@ -99,23 +108,45 @@ impl ExternalObjects {
     ) -> Result<Option<Arc<ObjectMeta>>, ReconcileError> {
         let now = self.clock.monotonic();
         let cache_key = (reference.clone(), namespace.to_owned());
-        if let Some((read, metadata)) = self.metadata.lock().get(&cache_key)
-            && now.saturating_sub(*read) < CACHE_TTL
+        if let Some((read, metadata)) = self.metadata.lock().objects.get(&cache_key)
+            && now.saturating_sub(*read) < HOURLY
         {
             return Ok(Some(Arc::clone(metadata)));
         }
-        let found = self.api(reference, namespace).await?.get_metadata_opt(&reference.name).await?;
+        let found = self.live_metadata(reference, namespace).await?;
+        Ok(found.map(|found| self.remember(reference, namespace, &found)))
+    }
+
+    fn remember(&self, reference: &ContractReference, namespace: &str, metadata: &ObjectMeta) -> Arc<ObjectMeta> {
+        let mut kept = ObjectMeta { managed_fields: None, ..metadata.clone() };
+        if let Some(annotations) = &mut kept.annotations {
+            annotations.remove(LAST_APPLIED);
+        }
+        let (kept, now) = (Arc::new(kept), self.clock.monotonic());
         let mut cache = self.metadata.lock();
-        cache.retain(|_, (read, _)| now.saturating_sub(*read) < CACHE_TTL);
-        let Some(found) = found else { return Ok(None) };
-        let metadata = Arc::new(ObjectMeta { managed_fields: None, ..found.metadata });
-        cache.insert(cache_key, (now, Arc::clone(&metadata)));
-        Ok(Some(metadata))
+        if now.saturating_sub(cache.last_cleanup) >= CACHE_TTL {
+            cache.objects.retain(|_, (read, _)| now.saturating_sub(*read) < HOURLY);
+            cache.last_cleanup = now;
+        }
+        cache.objects.insert((reference.clone(), namespace.to_owned()), (now, Arc::clone(&kept)));
+        kept
+    }
+
+    /// Caches the result of a write. A failed one drops the cached metadata: even a conflict shows that it is outdated.
+    fn written(
+        &self,
+        reference: &ContractReference,
+        namespace: &str,
+        result: kube::Result<DynamicObject>,
+    ) -> Result<DynamicObject, ReconcileError> {
+        let written = result.inspect_err(|_| self.forget(reference, namespace))?;
+        self.remember(reference, namespace, &written.metadata);
+        Ok(written)
     }
 
     /// Drops the cached metadata of an object.
     pub fn forget(&self, reference: &ContractReference, namespace: &str) {
-        self.metadata.lock().remove(&(reference.clone(), namespace.to_owned()));
+        self.metadata.lock().objects.remove(&(reference.clone(), namespace.to_owned()));
     }
 
     /// Reads the metadata of an object from the API server, with its managed fields.
@@ -151,9 +182,23 @@ impl ExternalObjects {
     ) -> Result<ObjectMeta, ReconcileError> {
         let api = self.api(reference, &key.namespace).await?;
         let applied = api.patch(&key.name, &PatchParams::apply(manager).force(), &Patch::Apply(body)).await;
-        // Even a conflict shows that the cached metadata is outdated.
-        self.forget(reference, &key.namespace);
-        Ok(applied?.metadata)
+        Ok(self.written(reference, &key.namespace, applied)?.metadata)
+    }
+
+    /// Returns an object as [`ExternalObjects::apply`] would leave it, or why the API server would refuse that.
+    pub async fn dry_run(
+        &self,
+        reference: &ContractReference,
+        namespace: &str,
+        body: &Value,
+        manager: &str,
+    ) -> Result<Result<DynamicObject, String>, ReconcileError> {
+        let (api, parameters) = (self.api(reference, namespace).await?, PatchParams::apply(manager).force().dry_run());
+        match api.patch(&reference.name, &parameters, &Patch::Apply(body)).await {
+            // Webhooks refuse with any of these codes.
+            Err(kube::Error::Api(status)) if [400, 403, 422].contains(&status.code) => Ok(Err(status.message)),
+            result => Ok(Ok(result?)),
+        }
     }
 
     /// Merge-patches an object and returns its new metadata. Callers include the resource version to detect concurrent
@@ -166,8 +211,7 @@ impl ExternalObjects {
     ) -> Result<ObjectMeta, ReconcileError> {
         let api = self.api(reference, namespace).await?;
         let patched = api.patch(&reference.name, &PatchParams::default(), &Patch::Merge(patch)).await;
-        self.forget(reference, namespace);
-        Ok(patched?.metadata)
+        Ok(self.written(reference, namespace, patched)?.metadata)
     }
 
     /// Deletes an object if it exists and has this owner.

@@ -18,7 +18,7 @@ use manager::{
 };
 use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::{runtime::Handle, time::timeout};
+use tokio::time::timeout;
 
 use crate::{
     api::{
@@ -72,8 +72,11 @@ pub fn routes(
             validate_template(request, gates)
         })
         .convert("/convert", move |object, desired| {
-            let served = |group: &str, kind: &str| versions.find(group, kind);
-            conversion::convert(object, desired, &served).map_err(|error| error.to_string())
+            let versions = Arc::clone(&versions);
+            async move {
+                let served = versions.of_template(&object).await;
+                conversion::convert(object, &desired, served.as_deref()).map_err(|error| error.to_string())
+            }
         })
 }
 
@@ -91,15 +94,16 @@ impl ServedVersions {
         Self { kinds: ExternalObjects::new(client, Arc::clone(&clock)), clock, failed: Mutex::default() }
     }
 
-    /// Returns the served version of a kind; `None` if it is unknown. Blocks the thread, which conversions are allowed
-    /// to do.
-    fn find(&self, group: &str, kind: &str) -> Option<String> {
+    /// Returns the served version of the infrastructure template of a v1beta2 control plane; `None` if it is unknown.
+    async fn of_template(&self, control_plane: &Value) -> Option<String> {
+        let reference = control_plane.pointer("/spec/machineTemplate/spec/infrastructureRef")?;
+        let (group, kind) = (reference["apiGroup"].as_str()?, reference["kind"].as_str()?);
         let key = (group.to_owned(), kind.to_owned());
         let failed = self.failed.lock().get(&key).copied();
         if failed.is_some_and(|failed| self.clock.monotonic().saturating_sub(failed) < LOOKUP_RETRY) {
             return None;
         }
-        let error = match Handle::current().block_on(timeout(LOOKUP_TIMEOUT, self.kinds.resource(group, kind))) {
+        let error = match timeout(LOOKUP_TIMEOUT, self.kinds.resource(group, kind)).await {
             Ok(Ok(resource)) => return Some(resource.version),
             Ok(Err(error)) => error.to_string(),
             Err(elapsed) => elapsed.to_string(),
@@ -213,8 +217,9 @@ mod tests {
             std::future::ready(Ok::<_, Infallible>(to_response.unwrap()))
         });
         let versions = ServedVersions::new(Client::new(server, "ns"), Arc::new(SystemClock));
-        let find = move || ["a", "b"].map(|_| versions.find("infrastructure.cluster.x-k8s.io", "SimMachineTemplate"));
-        assert_eq!(tokio::task::spawn_blocking(find).await.unwrap(), [None, None]);
+        for replicas in [1, 3] {
+            assert_eq!(versions.of_template(&control_plane(replicas)).await, None);
+        }
         assert_eq!(lookups.load(Ordering::Relaxed), 1);
     }
 

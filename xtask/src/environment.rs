@@ -40,11 +40,11 @@ impl Prepared {
     }
 
     /// Runs the simulator to build the guest images. It shows its own progress.
-    pub fn build_images(&self, previous_kubernetes: Option<&Path>) -> Result<()> {
+    pub fn build_images(&self, other_kubernetes: Option<&Path>) -> Result<()> {
         let mut build = Command::new(self.binaries.join("basalt-dcs-simulator"));
         build.args(["image", "build", "--toolchain-bin"]).arg(&self.toolchain).arg("--cache").arg(&self.images);
-        if let Some(dir) = previous_kubernetes {
-            build.arg("--previous-kubernetes").arg(dir);
+        if let Some(dir) = other_kubernetes {
+            build.arg("--other-kubernetes").arg(dir);
         }
         let status = build.status().with_context(|| format!("cannot start `{}`", command::display(&build)))?;
         if !status.success() {

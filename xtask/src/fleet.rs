@@ -39,6 +39,9 @@ pub enum Shape {
     /// Three control plane machines and two workers
     #[value(name = "3+2")]
     ThreeAndTwo,
+    /// Three control plane machines and fifty workers
+    #[value(name = "3+50")]
+    ThreeAndFifty,
 }
 
 /// Project whose kubeadm providers run.
@@ -56,7 +59,7 @@ impl Shape {
     pub fn control_plane(self) -> u32 {
         match self {
             Self::OneAndOne => 1,
-            Self::ThreeAndTwo => 3,
+            Self::ThreeAndTwo | Self::ThreeAndFifty => 3,
         }
     }
 
@@ -65,6 +68,7 @@ impl Shape {
         match self {
             Self::OneAndOne => 1,
             Self::ThreeAndTwo => 2,
+            Self::ThreeAndFifty => 50,
         }
     }
 }

@@ -19,8 +19,8 @@ pub enum Need {
     LastRelease,
     /// The images and packages of `cargo xtask release`.
     Release,
-    /// Guest images with the previous minor version of Kubernetes.
-    PreviousKubernetes,
+    /// Guest images with the newest minor version of Kubernetes.
+    NextKubernetes,
     /// The node image.
     NodeImage,
     /// An ordinary image with cloud-init.

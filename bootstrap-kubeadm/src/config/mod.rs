@@ -15,18 +15,21 @@ mod watches;
 
 use std::time::Duration;
 
-use manager::{ObjectKey, Outcome, ReconcileError, Reconciler};
+use manager::{
+    ObjectKey, Outcome, ReconcileError, Reconciler,
+    rechecks::{HOURLY, Rechecks},
+};
 
 use act::Actor;
 pub use act::EFFECTS;
 use decide::{Step, decide};
-use observe::Caches;
+use observe::{Caches, DataSecret};
 pub use status::EVENTS;
 use status::Report;
 pub use watches::register;
 
-/// Interval for checking owner and label of the Secret with the bootstrap data, as Secrets are not watched.
-const DATA_SECRET_CHECK: Duration = Duration::from_secs(90);
+/// Interval for checking that the Secret with the bootstrap data exists, while its machine has yet to read it.
+const UNREAD_DATA_CHECK: Duration = Duration::from_secs(360);
 
 /// Settings from command line flags.
 #[derive(Clone, Copy, Debug)]
@@ -39,26 +42,39 @@ pub struct Settings {
 struct ConfigReconciler {
     caches: Caches,
     actor: Actor,
+    /// Checks of the Secrets with bootstrap data.
+    rechecks: Rechecks,
 }
 
 impl Reconciler for ConfigReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
         // Wait for the owner: its creation triggers a reconcile.
-        let Some(mut facts) = self.caches.observe(key) else { return Ok(Outcome::AwaitChange) };
+        let Some(mut facts) = self.caches.observe(key) else {
+            self.rechecks.forget(key);
+            return Ok(Outcome::AwaitChange);
+        };
         let mut step = decide(&facts);
-        if step.requires_data_secret() {
-            facts.data_secret = self.actor.check_data_secret(&facts).await?;
+        let interval = if facts.owner.is_provisioned { HOURLY } else { UNREAD_DATA_CHECK };
+        if step.requires_data_secret() && self.rechecks.take_due(&*facts.config, &facts.cluster, interval) {
+            let checked = self.actor.check_data_secret(&facts).await;
+            facts.data_secret = checked.inspect_err(|_| self.rechecks.forget(key))?;
             step = decide(&facts);
         }
         if step == Step::Deleting {
             return Ok(Outcome::AwaitChange);
         }
         let mut report = Report::new(&facts);
-        let again = step.requires_data_secret().then_some(DATA_SECRET_CHECK);
+        let had_data = step.requires_data_secret();
         let outcome = self.actor.act(&facts, step, &mut report).await;
+        if !had_data || facts.data_secret == DataSecret::Lost && !facts.owner.is_provisioned {
+            self.rechecks.forget(key);
+        }
+        if report.has_stored_data() {
+            self.rechecks.take_due(&*facts.config, &facts.cluster, interval);
+        }
         // Write the status last, even after an error: its conditions report the error.
         self.actor.write_status(&facts, &report, outcome.is_ok()).await?;
-        outcome.map(|outcome| outcome.requeue_within(again))
+        Ok(outcome?.requeue_within(self.rechecks.requeue_after(key, interval)))
     }
 }
 

@@ -41,6 +41,7 @@ pub struct Report {
     /// Generation after the reconcile changed the spec, if it did.
     generation: Option<i64>,
     continues_at_once: bool,
+    has_stored_data: bool,
     /// Reason and message of a warning event about a problem that a user must fix.
     warning: Option<(&'static str, String)>,
 }
@@ -64,6 +65,7 @@ impl Report {
             secret,
             generation: None,
             continues_at_once: false,
+            has_stored_data: false,
             warning: None,
         }
     }
@@ -101,6 +103,17 @@ impl Report {
         let message = message.into();
         self.add_warning(DATA_SECRET_GENERATION_FAILED, &message);
         self.set_waiting(message);
+    }
+
+    /// Reports that this reconcile has stored the bootstrap data in a Secret.
+    pub fn set_stored(&mut self, secret: String) {
+        self.has_stored_data = true;
+        self.set_data_secret(secret);
+    }
+
+    /// Whether this reconcile has stored the bootstrap data.
+    pub fn has_stored_data(&self) -> bool {
+        self.has_stored_data
     }
 
     /// Adds a warning event about a problem that a user must fix.

@@ -3,7 +3,7 @@
 use cluster_api::v1beta2::{Cluster, Machine, MachinePool, MachineSpec};
 use kube::ResourceExt;
 use kubeadm::api::v1beta2;
-use manager::{Informer, Manager, ObjectKey};
+use manager::{Informer, Manager, ObjectKey, rechecks::has_new_spec};
 
 use super::{
     ConfigReconciler, Settings,
@@ -23,7 +23,8 @@ pub fn register(manager: &mut Manager, settings: Settings, concurrency: usize) {
         machines: manager.informer(Informer::default().index(BY_CLUSTER, by_cluster)),
         pools: pools.then(|| manager.informer(Informer::default().index(BY_CLUSTER, pool_by_cluster))),
     };
-    let reconciler = ConfigReconciler { caches: caches.clone(), actor: Actor::new(manager, settings) };
+    let rechecks = manager.rechecks(&caches.clusters);
+    let reconciler = ConfigReconciler { caches: caches.clone(), actor: Actor::new(manager, settings), rechecks };
     let Caches { configs, clusters, machines, pools } = caches.clone();
     let controller = manager
         .controller("kubeadmconfig", &configs, reconciler, concurrency)
@@ -90,7 +91,6 @@ fn map_owner_to_config(
 fn map_cluster_to_configs(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
     let facts = |cluster: &Cluster| {
         (
-            cluster.spec.paused,
             cluster.is_infrastructure_provisioned(),
             cluster_api::conditions::is_true(cluster.conditions(), "ControlPlaneInitialized"),
             cluster.is_control_plane_initialized(),
@@ -98,7 +98,7 @@ fn map_cluster_to_configs(caches: &Caches, old: Option<&Cluster>, new: Option<&C
         )
     };
     let Some(cluster) = new else { return Vec::new() };
-    if old.is_some_and(|old| facts(old) == facts(cluster)) {
+    if old.is_some_and(|old| facts(old) == facts(cluster) && !has_new_spec(old, cluster)) {
         return Vec::new();
     }
     let key = ObjectKey::of(cluster).to_string();

@@ -49,6 +49,10 @@ pub const RETAIN_VM: &str = "cpaas.io/retain-vm";
 pub const EXCLUDE_DRAINING: &str = "machine.cluster.x-k8s.io/exclude-node-draining";
 /// Annotation on Machines that are deleted without waiting for the volumes of their Node.
 pub const EXCLUDE_VOLUME_WAIT: &str = "machine.cluster.x-k8s.io/exclude-wait-for-node-volume-detach";
+/// Annotation on a Machine, its bootstrap object and its infrastructure object while they are updated in place.
+pub const UPDATE_IN_PROGRESS: &str = "in-place-updates.internal.cluster.x-k8s.io/update-in-progress";
+/// Annotation: the hooks of runtime extensions that core Cluster API has yet to call, separated by commas.
+pub const PENDING_HOOKS: &str = "runtime.cluster.x-k8s.io/pending-hooks";
 /// Prefix of annotations that block the deletion of a Machine before its infrastructure is deleted.
 pub const PRE_TERMINATE_HOOK: &str = "pre-terminate.delete.hook.machine.cluster.x-k8s.io";
 /// Prefix of annotations that block the deletion of a Machine before its Node is drained.

@@ -7,5 +7,6 @@ pub mod ipam;
 pub mod labels;
 pub mod owner;
 pub mod paused;
+pub mod runtime;
 pub mod v1beta2;
 pub mod version;

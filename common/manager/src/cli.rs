@@ -1,5 +1,6 @@
 //! Flags of all managers. Their names are those of upstream's managers, so that existing Deployments and runbooks work.
 
+mod extensions;
 mod feature_gates;
 mod ignored_flags;
 mod migration_phases;
@@ -16,6 +17,7 @@ use clap::{
 use process::telemetry::TelemetryArgs;
 
 pub use self::{
+    extensions::ExtensionArgs,
     feature_gates::FeatureGates,
     ignored_flags::IgnoredFlags,
     migration_phases::MigrationPhases,
@@ -99,6 +101,9 @@ pub struct ManagerArgs {
     /// Limits for requests.
     #[command(flatten)]
     pub requests: RequestArgs,
+    /// Client certificate for runtime extensions.
+    #[command(flatten)]
+    pub extensions: ExtensionArgs,
     /// TLS versions and cipher suites of the servers.
     #[command(flatten)]
     pub tls: TlsArgs,

@@ -7,7 +7,10 @@ use http::{HeaderMap, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
 use hyper_timeout::TimeoutConnector;
-use hyper_util::{client::legacy, rt::TokioExecutor};
+use hyper_util::{
+    client::legacy,
+    rt::{TokioExecutor, TokioTimer},
+};
 use kube::{
     Client, Config,
     client::{Body, ClientBuilder, ConfigExt, DynBody},
@@ -27,9 +30,13 @@ use crate::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a request and its response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// Size of the read buffer per connection to a workload cluster, in bytes. By default the buffer grows to the size of
-/// the largest response and never shrinks.
-const READ_BUFFER_SIZE: usize = 16 * 1024;
+/// Size of the read buffer per connection to a workload cluster, and so the limit of a response's headers, in bytes. By
+/// default the buffer grows to the size of the largest response and never shrinks.
+const READ_BUFFER_SIZE: usize = 8 * 1024;
+/// Limit of that buffer for other connections.
+const MAX_BUFFER_SIZE: usize = 32 * 1024;
+/// Time after which an unused connection to a workload cluster is closed.
+const IDLE_CONNECTION: Duration = Duration::from_secs(10);
 
 /// A client could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -70,12 +77,19 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Returns the layers of the two clients of a host.
-    fn layers(&self, host: &str) -> (ResponseLayer, ResponseLayer) {
+    /// Returns the layers of the clients of a host.
+    fn layers(&self, host: &str) -> Layers {
         let counted = self.metrics.as_ref().map(|metrics| (Arc::clone(metrics), host.into()));
         let stream = ResponseLayer { counted, limiter: None };
-        (ResponseLayer { limiter: self.limit.map(|limit| Arc::new(Limiter::new(limit))), ..stream.clone() }, stream)
+        let limiter = self.limit.map(|limit| Arc::new(Limiter::new(limit)));
+        Layers { call: ResponseLayer { limiter, ..stream.clone() }, stream }
     }
+}
+
+/// The layers of [`Clients`].
+struct Layers {
+    call: ResponseLayer,
+    stream: ResponseLayer,
 }
 
 /// Creates a client whose background tasks run on the current runtime. A server with its own runtime must not depend on
@@ -95,11 +109,13 @@ pub fn workload_client_factory(user_agent: &str, requests: Requests) -> Workload
         let mut tls = config.rustls_client_config()?;
         tls.resumption = Resumption::in_memory_sessions(1);
         let mut http = legacy::Client::builder(TokioExecutor::new());
-        http.http1_read_buf_exact_size(READ_BUFFER_SIZE);
+        http.http1_read_buf_exact_size(READ_BUFFER_SIZE)
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_CONNECTION);
         let (call, stream) = client_configs(config, &user_agent);
         let (build, layers) =
             (|config, layer| build_with(config, tls.clone(), &http, layer), requests.layers("workload"));
-        Ok(Clients { call: build(&call, &layers.0)?, stream: build(&stream, &layers.1)? })
+        Ok(Clients { call: build(&call, &layers.call)?, stream: build(&stream, &layers.stream)? })
     })
 }
 
@@ -117,7 +133,7 @@ pub async fn config(kubeconfig: Option<&Path>) -> Result<Config, ClientError> {
 pub fn clients(config: Config, user_agent: &str, requests: &Requests) -> Result<Clients, ClientError> {
     let layers = requests.layers(host(&config));
     let (call, stream) = client_configs(config, user_agent);
-    Ok(Clients { call: build(&call, &layers.0)?, stream: build(&stream, &layers.1)? })
+    Ok(Clients { call: build(&call, &layers.call)?, stream: build(&stream, &layers.stream)? })
 }
 
 fn host(config: &Config) -> &str {
@@ -154,7 +170,9 @@ fn with_timeouts(mut config: Config, user_agent: &str, read: Option<Duration>) -
 }
 
 fn build(config: &Config, layer: &ResponseLayer) -> Result<Client, ClientError> {
-    build_with(config, config.rustls_client_config()?, &legacy::Client::builder(TokioExecutor::new()), layer)
+    let mut http = legacy::Client::builder(TokioExecutor::new());
+    http.http1_max_buf_size(MAX_BUFFER_SIZE);
+    build_with(config, config.rustls_client_config()?, &http, layer)
 }
 
 /// Builds a client as kube does, but with keepalive and proxies, and without tracing and compression.

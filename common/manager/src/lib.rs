@@ -61,16 +61,20 @@ mod crd_migrator;
 mod diagnostics_auth;
 mod error;
 pub mod events;
+pub mod extensions;
 mod health;
 pub mod informer;
 mod key;
 pub mod leader;
 mod listen;
+mod managed_fields;
 mod manager;
 pub mod metrics;
+mod own_cluster;
 pub mod queue;
 mod rate_limit;
 mod read_your_writes;
+pub mod rechecks;
 mod run;
 pub mod secrets;
 mod shutdown;
@@ -93,6 +97,7 @@ pub use crate::{
     informer::Informer,
     key::ObjectKey,
     manager::{ControllerBuilder, Dependencies, Manager, ManagerError, PodIdentity, ProviderIdentity},
+    own_cluster::InCluster,
     run::RunningManager,
     shutdown::Shutdown,
     webhook::Webhooks,

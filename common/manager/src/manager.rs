@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster_api::v1beta2::Cluster;
 use futures::future::BoxFuture;
+use http::Uri;
 use kube::{Client, Resource, ResourceExt};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -17,12 +19,15 @@ use crate::{
     clock::{Clock, SystemClock},
     crd_migrator::CrdMigrator,
     events::EventRecorder,
+    extensions::Extensions,
     informer::{CacheableResource, Change, Informer},
     leader::LEASE_REQUEST_TIMEOUT,
     metrics::{Metrics, QueueLabels},
+    own_cluster::{InCluster, OwnCluster},
     queue::Priority,
     random::{Random, SystemRandom},
     read_your_writes::UnobservedWrites,
+    rechecks::Rechecks,
     secrets::SecretCache,
     shutdown::Shutdown,
     tls::CertificateError,
@@ -80,15 +85,22 @@ pub struct PodIdentity {
     pub name: String,
     /// Namespace of the pod. The Lease is created in it.
     pub namespace: String,
+    /// How the pod reaches its own cluster; `None` if this process does not use the pod's service account.
+    pub in_cluster: Option<InCluster>,
 }
 
 impl PodIdentity {
     /// Reads the pod from `POD_NAME` (or `HOSTNAME`) and `POD_NAMESPACE`. Outside of a pod, it is `default/<process>`.
-    fn from_environment(process: &str) -> Self {
+    /// `server` is the address of the management cluster.
+    fn from_environment(process: &str, server: &Uri) -> Self {
+        let is_own = std::env::var("KUBERNETES_SERVICE_HOST")
+            .is_ok_and(|own| server.host().is_some_and(|host| host.trim_matches(['[', ']']) == own));
+        let uid = std::env::var("POD_UID").ok().filter(|_| is_own);
         let name = std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME"));
         Self {
             name: name.unwrap_or_else(|_| process.to_owned()),
             namespace: std::env::var("POD_NAMESPACE").unwrap_or_else(|_| "default".to_owned()),
+            in_cluster: uid.map(|pod_uid| InCluster { pod_uid, server: server.clone() }),
         }
     }
 }
@@ -188,7 +200,7 @@ impl Manager {
         let config = client::config(kubeconfig).await?;
         let requests = |limit| Requests { metrics: Some(Arc::clone(&metrics)), limit };
         let dependencies = Dependencies {
-            pod: PodIdentity::from_environment(identity.name),
+            pod: PodIdentity::from_environment(identity.name, &config.cluster_url),
             client_factory: client::client_factory(config.clone(), &user_agent, LEASE_REQUEST_TIMEOUT, &metrics),
             clients: client::clients(config, &user_agent, &requests(args.requests.of_management()))?,
             clock: Arc::new(SystemClock),
@@ -216,6 +228,7 @@ impl Manager {
             Arc::clone(clock),
             Arc::clone(&dependencies.workload_client_factory),
             Arc::clone(&dependencies.metrics),
+            OwnCluster::new(&dependencies.pod),
         );
         Self {
             args,
@@ -271,6 +284,17 @@ impl Manager {
         self.secrets.clone()
     }
 
+    /// Schedules the reads of objects that are not watched. Call it before a controller watches `clusters`.
+    pub fn rechecks(&self, clusters: &Informer<Cluster>) -> Rechecks {
+        Rechecks::new(clusters, self.clock(), self.random(), self.args.sync_period)
+    }
+
+    /// Calls runtime extensions.
+    pub fn extensions(&self) -> Extensions {
+        let (args, user_agent) = (self.args.extensions.clone(), user_agent(self.identity).into());
+        Extensions { client: self.client(), args, user_agent }
+    }
+
     /// Connects to workload clusters.
     pub fn workload(&self) -> WorkloadClusters {
         self.workload.clone()
@@ -322,7 +346,9 @@ impl Manager {
             Some(_) => WatchFilterMatch::Excluded,
             None => WatchFilterMatch::NotFound,
         };
+        let cache = primary.clone();
         let worker = Worker {
+            cluster_of: Box::new(move |key| cluster_name(cache.get(key)?.as_ref())),
             name,
             reconciler: Arc::new(reconciler),
             enqueuer: enqueuer.clone(),
@@ -406,6 +432,12 @@ impl ControllerBuilder {
 /// before them.
 fn priority<K>(change: &Change<K>) -> Priority {
     if change.initial { Priority::Resync } else { Priority::Changed }
+}
+
+/// Returns the name of the Cluster that an object belongs to.
+fn cluster_name<K: Resource>(object: &K) -> Option<String> {
+    let owner = || Some(&cluster_api::owner::of_kind(object.meta(), cluster_api::v1beta2::GROUP, "Cluster")?.name);
+    object.labels().get(cluster_api::labels::CLUSTER_NAME).or_else(owner).cloned()
 }
 
 fn user_agent(identity: ProviderIdentity) -> String {

@@ -241,7 +241,7 @@ impl Manager {
     }
 
     fn leader_config(&self) -> Result<LeaderConfig, ManagerError> {
-        let PodIdentity { name, namespace } = &self.dependencies.pod;
+        let PodIdentity { name, namespace, .. } = &self.dependencies.pod;
         let config = LeaderConfig {
             namespace: namespace.clone(),
             name: self.identity.lease.to_owned(),

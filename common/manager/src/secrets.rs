@@ -1,4 +1,4 @@
-//! Reads Secrets by name and caches them for a short time.
+//! Reads Secrets by name and caches them.
 //!
 //! Secrets are never listed or watched: a management cluster holds thousands that this provider does not need.
 
@@ -12,7 +12,7 @@ use crate::{ObjectKey, ReconcileError, clock::Clock};
 
 /// Default time for which a Secret is cached.
 const DEFAULT_AGE: Duration = Duration::from_secs(20);
-/// Time for which certificates and kubeconfigs are cached. They are read in every reconcile but rarely change.
+/// Time for which kubeconfigs are cached, and after which Secrets are dropped unless a caller accepts older ones.
 pub const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// A cache of Secrets, shared by all reconciles of a process; cheap to clone.
@@ -25,10 +25,17 @@ pub struct SecretCache {
 
 #[derive(Default)]
 struct CachedSecrets {
-    /// Cached Secrets with the time of their last read.
-    secrets: HashMap<ObjectKey, (Duration, Arc<Secret>)>,
+    secrets: HashMap<ObjectKey, CachedSecret>,
     /// Time at which expired Secrets were last removed.
     last_cleanup: Duration,
+}
+
+struct CachedSecret {
+    secret: Arc<Secret>,
+    /// Time of the last read.
+    read: Duration,
+    /// The highest age that a caller has accepted.
+    kept_for: Duration,
 }
 
 impl SecretCache {
@@ -42,15 +49,21 @@ impl SecretCache {
         self.get_within(DEFAULT_AGE, key).await
     }
 
-    /// Returns a Secret that was read within `age`: [`MAX_AGE`] at most, because older ones are removed.
+    /// Returns a Secret that was read within `age`.
     pub async fn get_within(&self, age: Duration, key: &ObjectKey) -> Result<Option<Arc<Secret>>, ReconcileError> {
-        let now = self.clock.monotonic();
-        if let Some((read, secret)) = self.cached.lock().secrets.get(key)
-            && now.saturating_sub(*read) < age
-        {
-            return Ok(Some(Arc::clone(secret)));
+        if let Some(secret) = self.cached_within(age, key) {
+            return Ok(Some(secret));
         }
-        self.get_live(key).await
+        let found = self.get_live(key).await?;
+        Ok(self.cached_within(age, key).or(found))
+    }
+
+    /// Returns a Secret if it was read within `age`, and keeps it that long. Sends no request.
+    pub fn cached_within(&self, age: Duration, key: &ObjectKey) -> Option<Arc<Secret>> {
+        let mut cached = self.cached.lock();
+        let known = cached.secrets.get_mut(key)?;
+        known.kept_for = known.kept_for.max(age);
+        (self.clock.monotonic().saturating_sub(known.read) < age).then(|| Arc::clone(&known.secret))
     }
 
     /// Reads a Secret from the API server.
@@ -69,10 +82,11 @@ impl SecretCache {
         let now = self.clock.monotonic();
         let mut cached = self.cached.lock();
         if now.saturating_sub(cached.last_cleanup) >= MAX_AGE {
-            cached.secrets.retain(|_, (read, _)| now.saturating_sub(*read) < MAX_AGE);
+            cached.secrets.retain(|_, known| now.saturating_sub(known.read) < known.kept_for);
             cached.last_cleanup = now;
         }
-        cached.secrets.insert(key.clone(), (now, Arc::clone(&secret)));
+        let kept_for = cached.secrets.get(key).map_or(MAX_AGE, |known| known.kept_for);
+        cached.secrets.insert(key.clone(), CachedSecret { secret: Arc::clone(&secret), read: now, kept_for });
         secret
     }
 
@@ -95,6 +109,7 @@ pub fn text(secret: &Secret, key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use std::{
+        collections::BTreeSet,
         convert::Infallible,
         sync::atomic::{AtomicUsize, Ordering},
     };
@@ -118,7 +133,7 @@ mod tests {
         (SecretCache::new(Client::new(server, "ns"), Arc::new(SystemClock)), requests)
     }
 
-    fn keys_of(cache: &SecretCache) -> Vec<String> {
+    fn keys_of(cache: &SecretCache) -> BTreeSet<String> {
         cache.cached.lock().secrets.keys().map(|key| key.name.clone()).collect()
     }
 
@@ -142,8 +157,9 @@ mod tests {
     async fn removes_expired_secrets() {
         let (cache, _) = cache();
         cache.insert(&ObjectKey::new("ns", "old"), Secret::default());
+        cache.get_within(2 * MAX_AGE, &ObjectKey::new("ns", "kept")).await.unwrap();
         advance(MAX_AGE).await;
         cache.insert(&ObjectKey::new("ns", "new"), Secret::default());
-        assert_eq!(keys_of(&cache), ["new"]);
+        assert_eq!(keys_of(&cache), ["kept", "new"].map(str::to_owned).into());
     }
 }

@@ -35,7 +35,7 @@ pub fn manager_with_clock(
     clock: Arc<dyn Clock>,
 ) -> Manager {
     let dependencies = Dependencies {
-        pod: PodIdentity { name: "test".to_owned(), namespace: "default".to_owned() },
+        pod: PodIdentity { name: "test".to_owned(), namespace: "default".to_owned(), in_cluster: None },
         clients: Clients { call: management.clone(), stream: management.clone() },
         client_factory: Arc::new(move || Ok(management.clone())),
         clock,

@@ -138,6 +138,8 @@ pub(crate) struct Worker<R> {
     pub(crate) random: Arc<dyn Random>,
     pub(crate) crashes: Option<Arc<dyn fault::CrashHook>>,
     pub(crate) match_watch_filter: Box<dyn Fn(&ObjectKey) -> WatchFilterMatch + Send + Sync>,
+    /// Returns the name of an object's Cluster, by which logs and traces of all providers are searched.
+    pub(crate) cluster_of: Box<dyn Fn(&ObjectKey) -> Option<String> + Send + Sync>,
 }
 
 type FinishedReconcile = (ObjectKey, Priority, Result<Outcome, ReconcileError>);
@@ -223,6 +225,7 @@ impl<R: Reconciler> Worker<R> {
         let id = format!("{:016x}", self.random.below(u64::MAX));
         let span = tracing::info_span!(
             "reconcile", controller = name, namespace = %key.namespace, name = %key.name, reconcile_id = id,
+            cluster = (self.cluster_of)(&key),
             otel.name = format!("reconcile {name}"), otel.status_code = tracing::field::Empty,
         );
         let started = clock.monotonic();

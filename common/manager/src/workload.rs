@@ -26,6 +26,7 @@ use crate::{
     clock::Clock,
     error::with_cause,
     metrics::Metrics,
+    own_cluster::OwnCluster,
     secrets::{self, SecretCache},
 };
 
@@ -37,7 +38,8 @@ const PROBE_WAIT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for which a successful probe that no caller has waited for counts. Otherwise a slow cluster is never reachable.
 const UNUSED_PROBE: Duration = Duration::from_secs(60);
-/// Time without use after which the clients of a cluster are dropped, with their credentials. It may have been deleted.
+/// Default time without use after which the clients of a cluster are dropped, with their credentials. It may have been
+/// deleted.
 const UNUSED_CLIENT: Duration = Duration::from_secs(15 * 60);
 /// Shortest and longest backoff after a failed probe.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
@@ -76,6 +78,9 @@ pub struct WorkloadClusters {
     clock: Arc<dyn Clock>,
     client_factory: WorkloadClientFactory,
     metrics: Arc<Metrics>,
+    own: Option<Arc<OwnCluster>>,
+    /// Time without use after which the clients of a cluster are dropped.
+    unused_limit: Duration,
     entries: Arc<Mutex<HashMap<ObjectKey, ClusterEntry>>>,
 }
 
@@ -112,14 +117,34 @@ impl WorkloadClusters {
         clock: Arc<dyn Clock>,
         client_factory: WorkloadClientFactory,
         metrics: Arc<Metrics>,
+        own: Option<OwnCluster>,
     ) -> Self {
-        Self { secrets, clock, client_factory, metrics, entries: Arc::default() }
+        Self {
+            secrets,
+            clock,
+            client_factory,
+            metrics,
+            own: own.map(Arc::new),
+            unused_limit: UNUSED_CLIENT,
+            entries: Arc::default(),
+        }
+    }
+
+    /// Drops the clients of a cluster sooner, for a controller that seldom needs them.
+    #[must_use]
+    pub fn dropping_unused_after(self, unused_limit: Duration) -> Self {
+        Self { unused_limit, ..self }
     }
 
     /// Returns a connection to a workload cluster. `cluster` is the key of its Cluster object.
     pub async fn connect(&self, cluster: &ObjectKey) -> Result<WorkloadClient, ConnectError> {
+        self.connect_within(secrets::MAX_AGE, cluster).await
+    }
+
+    /// Like [`WorkloadClusters::connect`], with a kubeconfig that was read within `age`.
+    pub async fn connect_within(&self, age: Duration, cluster: &ObjectKey) -> Result<WorkloadClient, ConnectError> {
         let name = format!("{}-kubeconfig", cluster.name);
-        let Some(secret) = self.secrets.get_within(secrets::MAX_AGE, &cluster.with_name(&name)).await? else {
+        let Some(secret) = self.secrets.get_within(age, &cluster.with_name(&name)).await? else {
             self.forget(cluster);
             return Err(Unreachable::NoKubeconfig(name).into());
         };
@@ -192,9 +217,9 @@ impl WorkloadClusters {
         let (clusters, cluster, ended) = (self.clone(), cluster.clone(), CancellationToken::new());
         let guard = ended.clone().drop_guard();
         tokio::spawn(async move {
-            while tokio::time::timeout(UNUSED_CLIENT, ended.cancelled()).await.is_err() {
+            while tokio::time::timeout(clusters.unused_limit, ended.cancelled()).await.is_err() {
                 let used = clusters.entries.lock().get(&cluster).map(|entry| entry.used).unwrap_or_default();
-                if clusters.clock.monotonic().saturating_sub(used) >= UNUSED_CLIENT {
+                if clusters.clock.monotonic().saturating_sub(used) >= clusters.unused_limit {
                     return clusters.forget(&cluster);
                 }
             }
@@ -218,7 +243,7 @@ impl WorkloadClusters {
             let since = up.as_ref().map_or(begun, |(_, since)| *since);
             let connected = match up {
                 Some((client, _)) => client.probe().await.map(|()| client),
-                None => clusters.create_client(&secret, &kubeconfig).await,
+                None => clusters.create_client(&cluster, &secret, &kubeconfig).await,
             };
             let now = clusters.clock.monotonic();
             if let Some(entry) = clusters.entries.lock().get_mut(&cluster)
@@ -264,13 +289,27 @@ impl WorkloadClusters {
         self.secrets.remove(&cluster.with_name(format!("{}-kubeconfig", cluster.name)));
     }
 
-    async fn create_client(&self, secret: &str, kubeconfig: &[u8]) -> Result<WorkloadClient, Unreachable> {
+    async fn create_client(
+        &self,
+        cluster: &ObjectKey,
+        secret: &str,
+        kubeconfig: &[u8],
+    ) -> Result<WorkloadClient, Unreachable> {
         let bad = |reason: String| Unreachable::BadKubeconfig { secret: secret.to_owned(), reason };
         let config = config(kubeconfig).await.map_err(bad)?;
-        let clients = (self.client_factory)(config).map_err(|error| bad(error.to_string()))?;
-        let client = WorkloadClient { clients };
-        client.probe().await?;
-        Ok(client)
+        let open = async |config: Config| {
+            let client = WorkloadClient { clients: (self.client_factory)(config).map_err(|it| bad(it.to_string()))? };
+            client.probe().await.map(|()| client)
+        };
+        let Some(own) = &self.own else { return open(config).await };
+        if let Some(inside) = own.config(cluster, &config) {
+            // The kubeconfig may be one for a gateway, whose authority is not that of the cluster.
+            return if let Ok(client) = open(inside).await { Ok(client) } else { open(config).await };
+        }
+        let outside = open(config.clone()).await?;
+        own.search(cluster, &config, outside.client()).await;
+        let Some(inside) = own.config(cluster, &config) else { return Ok(outside) };
+        Ok(open(inside).await.unwrap_or(outside))
     }
 }
 

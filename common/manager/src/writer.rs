@@ -110,14 +110,27 @@ impl Writer {
     where
         K: WritableResource + HasStatus<Status: Serialize>,
     {
+        self.with_status(object, status, optional).await.map(drop)
+    }
+
+    /// Like [`Writer::apply_status`]. Returns the object if one apply has written it.
+    pub async fn with_status<K>(
+        &self,
+        object: &K,
+        status: &K::Status,
+        optional: &[&str],
+    ) -> Result<Option<K>, ReconcileError>
+    where
+        K: WritableResource + HasStatus<Status: Serialize>,
+    {
         let status = serde_json::to_value(status)?;
         if status::difference(&serde_json::to_value(object.status())?, &status, optional).is_none() {
-            return Ok(());
+            return Ok(None);
         }
-        let Some(applied) = self.apply_to_status(object, &status).await? else { return Ok(()) };
+        let Some(applied) = self.apply_to_status(object, &status).await? else { return Ok(None) };
         match status::difference(&serde_json::to_value(applied.status())?, &status, optional) {
-            Some(rest) => self.merge_status(&applied, json!({"status": rest})).await,
-            None => Ok(()),
+            Some(rest) => self.merge_status(&applied, json!({"status": rest})).await.map(|()| None),
+            None => Ok(Some(applied)),
         }
     }
 

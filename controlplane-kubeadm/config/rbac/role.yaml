@@ -135,6 +135,18 @@ rules:
   verbs:
   - patch
 - apiGroups:
+  - runtime.cluster.x-k8s.io
+  resources:
+  - extensionconfigs
+  verbs:
+  - list
+- apiGroups:
+  - ""
+  resources:
+  - namespaces
+  verbs:
+  - get
+- apiGroups:
   - operations.cluster.x-k8s.io
   resources:
   - etcdbackups

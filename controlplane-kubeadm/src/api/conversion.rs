@@ -9,9 +9,6 @@ use serde_json::{Map, Value, json};
 /// API version of references to a kind that is not installed. Every provider of the v1beta1 contract serves it.
 const REFERENCE_VERSION: &str = "v1beta1";
 
-/// Returns the served API version of a group and kind. v1beta1 requires it in references, v1beta2 does not store it.
-pub type ServedVersion<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
-
 /// Timeouts for the deletion of a Machine, with their names in v1beta1 and v1beta2.
 const DELETION_TIMEOUTS: [(&str, &str); 3] = [
     ("nodeDrainTimeout", "nodeDrainTimeoutSeconds"),
@@ -22,8 +19,9 @@ const DELETION_TIMEOUTS: [(&str, &str); 3] = [
 const REMEDIATION_PERIODS: [(&str, &str); 2] =
     [("retryPeriod", "retryPeriodSeconds"), ("minHealthyPeriod", "minHealthyPeriodSeconds")];
 
-/// Converts a `KubeadmControlPlane` or `KubeadmControlPlaneTemplate` to another API version of its group.
-pub fn convert(object: Value, desired: &str, served: ServedVersion<'_>) -> Result<Value, ConvertError> {
+/// Converts a `KubeadmControlPlane` or `KubeadmControlPlaneTemplate` to another API version of its group. `served` is the API
+/// version of its infrastructure template, which v1beta1 requires in the reference and v1beta2 does not store.
+pub fn convert(object: Value, desired: &str, served: Option<&str>) -> Result<Value, ConvertError> {
     let place: &'static [&'static str] = match object["kind"].as_str() {
         Some("KubeadmControlPlane") => &["spec"],
         Some("KubeadmControlPlaneTemplate") => &["spec", "template", "spec"],
@@ -127,7 +125,7 @@ fn machine_template_to_v1beta2(template: &mut Map<String, Value>, path: &str) ->
     Ok(())
 }
 
-fn control_plane_spec_to_v1beta1(spec: &mut Map<String, Value>, namespace: &Value, served: ServedVersion<'_>) {
+fn control_plane_spec_to_v1beta1(spec: &mut Map<String, Value>, namespace: &Value, served: Option<&str>) {
     // The field is required in v1beta1.
     if let Some(config) = spec.entry("kubeadmConfigSpec").or_insert_with(|| json!({})).as_object_mut() {
         spec_to_v1beta1(config);
@@ -151,13 +149,12 @@ fn control_plane_spec_to_v1beta1(spec: &mut Map<String, Value>, namespace: &Valu
     }
 }
 
-fn machine_template_to_v1beta1(template: &mut Map<String, Value>, namespace: &Value, served: ServedVersion<'_>) {
+fn machine_template_to_v1beta1(template: &mut Map<String, Value>, namespace: &Value, served: Option<&str>) {
     let Some(Value::Object(mut inner)) = take(template, "spec") else { return };
     if let Some(mut reference) = take(&mut inner, "infrastructureRef") {
         let group = reference["apiGroup"].as_str().unwrap_or_default();
-        let version = served(group, reference["kind"].as_str().unwrap_or_default());
         let mut kept = json!({
-            "apiVersion": format!("{group}/{}", version.as_deref().unwrap_or(REFERENCE_VERSION)),
+            "apiVersion": format!("{group}/{}", served.unwrap_or(REFERENCE_VERSION)),
             "kind": reference["kind"].take(),
             "name": reference["name"].take(),
         });
@@ -276,7 +273,7 @@ mod tests {
     use super::*;
 
     fn convert(object: Value, desired: &str) -> Result<Value, ConvertError> {
-        super::convert(object, desired, &|_, _| None)
+        super::convert(object, desired, None)
     }
 
     const OLD: &str = "controlplane.cluster.x-k8s.io/v1beta1";
@@ -300,10 +297,7 @@ mod tests {
     #[test]
     fn names_the_served_version_of_the_infrastructure_template() {
         let new = convert(published(), NEW).unwrap();
-        let served = |group: &str, kind: &str| {
-            ((group, kind) == ("infrastructure.cluster.x-k8s.io", "DCSMachineTemplate")).then(|| "v1beta2".to_owned())
-        };
-        let old = super::convert(new, OLD, &served).unwrap();
+        let old = super::convert(new, OLD, Some("v1beta2")).unwrap();
         let reference = &old["spec"]["machineTemplate"]["infrastructureRef"];
         assert_eq!(reference["apiVersion"], "infrastructure.cluster.x-k8s.io/v1beta2");
     }

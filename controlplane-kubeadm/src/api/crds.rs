@@ -281,6 +281,9 @@ pub fn roles() -> Vec<Value> {
         rule(&["cluster.x-k8s.io"], &["machines/status"], &["patch"]),
         rule(&[operations::GROUP], &["credentialrotations", "etcdrestores"], &["list", "patch", "watch"]),
         rule(&[operations::GROUP], &["credentialrotations/status", "etcdrestores/status"], &["patch"]),
+        // In-place updates call the runtime extensions that select the namespace.
+        rule(&["runtime.cluster.x-k8s.io"], &["extensionconfigs"], &["list"]),
+        rule(&[""], &["namespaces"], &["get"]),
         // A rotation requests snapshots, and checks and requests rollouts of workers.
         rule(&[operations::GROUP], &["etcdbackups"], &["list", "patch"]),
         rule(&["cluster.x-k8s.io"], &["machinedeployments"], &["get", "list", "patch"]),

@@ -101,13 +101,11 @@ fn report(certificates: &[Certificate], now: Timestamp) -> Option<ConditionUpdat
 }
 
 impl ControlPlaneReconciler {
-    /// Exports the dates, and returns the condition if a certificate is due. Kubelets are read only through `idle`, the
-    /// client of a cluster that can wait for that.
+    /// Exports the dates, and returns the condition if a certificate is due.
     pub(super) async fn check_expiry(
         &self,
         key: &ObjectKey,
         observed: &ManagementState,
-        idle: Option<&WorkloadClient>,
     ) -> Result<Option<ConditionUpdate>, ReconcileError> {
         let (desired, now, cluster) = (&observed.desired, observed.now, ObjectKey::of(&*observed.cluster));
         let mut readings = self.retained.lock().get(key).map(|it| it.certificates.clone()).unwrap_or_default();
@@ -119,16 +117,6 @@ impl ControlPlaneReconciler {
         if versions != readings.secrets.0 {
             readings.secrets = (versions, secrets.iter().flat_map(|(kind, secret)| of_secret(*kind, secret)).collect());
         }
-        let is_current = readings.kubelets.as_ref().is_some_and(|(time, read)| {
-            now.duration_since(*time) < if read.iter().any(|it| it.is_due(now)) { RETRY } else { DAY }
-        });
-        let is_new = observed.cluster.creation_timestamp().is_none_or(|time| now.duration_since(time.0) < DAY);
-        let authority = secrets.iter().find(|(kind, _)| *kind == CLUSTER_CA);
-        if let Some((client, (_, authority))) = idle.zip(authority).filter(|_| !is_new && !is_current) {
-            let authority = text(authority, "tls.crt");
-            let read = tokio::time::timeout(TIMEOUT, self.read_kubelets(client, &authority, now)).await.ok().flatten();
-            readings.kubelets = Some((now, read.unwrap_or_else(|| Certificate::all_in(KUBELET, "the Nodes", ""))));
-        }
         let mut found = readings.secrets.1.clone();
         found.extend(observed.configs.iter().filter_map(|(machine, config)| of_machine(machine, config)));
         found.extend(readings.kubelets.iter().flat_map(|(_, read)| read.clone()));
@@ -137,6 +125,31 @@ impl ControlPlaneReconciler {
         let retained = retained.entry(key.clone()).or_default();
         (retained.certificates, retained.cluster) = (readings, Some(cluster));
         Ok(report(&found, now))
+    }
+
+    /// Reads the certificates of the kubelets once a day, which delays the reconcile. Returns whether it did.
+    pub(super) async fn read_kubelets_if_due(
+        &self,
+        key: &ObjectKey,
+        observed: &ManagementState,
+        client: &WorkloadClient,
+    ) -> Result<bool, ReconcileError> {
+        let (desired, now) = (&observed.desired, observed.now);
+        let is_recent = |(time, read): &(Timestamp, Vec<Certificate>)| {
+            now.duration_since(*time) < if read.iter().any(|it| it.is_due(now)) { RETRY } else { DAY }
+        };
+        let is_current =
+            self.retained.lock().get(key).is_some_and(|it| it.certificates.kubelets.as_ref().is_some_and(is_recent));
+        if is_current || observed.cluster.creation_timestamp().is_none_or(|time| now.duration_since(time.0) < DAY) {
+            return Ok(false);
+        }
+        let name = Purpose::ClusterCa.secret_name(&desired.cluster);
+        let Some(authority) = self.secrets.get(desired, &name).await? else { return Ok(false) };
+        let authority = text(&authority, "tls.crt");
+        let read = tokio::time::timeout(TIMEOUT, self.read_kubelets(client, &authority, now)).await.ok().flatten();
+        let read = read.unwrap_or_else(|| Certificate::all_in(KUBELET, "the Nodes", ""));
+        self.retained.lock().entry(key.clone()).or_default().certificates.kubelets = Some((now, read));
+        Ok(true)
     }
 
     /// Nothing verifies a serving certificate that a kubelet has signed itself.

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::conditions;
+use cluster_api::{
+    conditions,
+    labels::{PENDING_HOOKS, UPDATE_IN_PROGRESS},
+};
 use etcd::Minor;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -23,6 +26,8 @@ pub struct Facts {
     pub replicas: usize,
     /// Machines that may exist in addition during a rollout: 0 or 1.
     pub max_surge: usize,
+    /// Whether a runtime extension may update Machines in place.
+    pub updates_in_place: bool,
     /// Whether the version is 1.31 or later. From then on the kubelet uses the local API server, which fails with its
     /// etcd member.
     pub local_kubelet_mode: bool,
@@ -103,6 +108,30 @@ pub struct MachineFact {
     pub shutdown: Shutdown,
     /// Differences from the spec that require a rollout; empty if the Machine is up to date.
     pub rollout_reasons: Vec<String>,
+    /// Whether an update in place would not be enough.
+    pub needs_replacement: bool,
+}
+
+/// The hook with which core Cluster API lets an extension update a Machine.
+pub const UPDATE_HOOK: &str = "UpdateMachine";
+
+/// Stage of the in-place update of a Machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InPlaceUpdate {
+    /// Its objects may have their new specs, but core Cluster API was not asked to continue.
+    Interrupted,
+    /// Core Cluster API calls the extension.
+    Running,
+}
+
+impl InPlaceUpdate {
+    /// Reads it from the annotations of a Machine.
+    pub fn of(annotations: &BTreeMap<String, String>) -> Option<Self> {
+        if annotations.get(PENDING_HOOKS).is_some_and(|hooks| hooks.split(',').any(|hook| hook == UPDATE_HOOK)) {
+            return Some(Self::Running);
+        }
+        annotations.contains_key(UPDATE_IN_PROGRESS).then_some(Self::Interrupted)
+    }
 }
 
 /// How the API server of a Machine ends.
@@ -150,6 +179,11 @@ impl MachineFact {
     /// Whether this provider's pre-terminate hook blocks the deletion of the infrastructure.
     pub fn has_cleanup_hook(&self) -> bool {
         self.has(CLEANUP_HOOK)
+    }
+
+    /// Returns the stage of its in-place update, if it has one.
+    pub fn update(&self) -> Option<InPlaceUpdate> {
+        InPlaceUpdate::of(&self.annotations)
     }
 
     /// Whether the Machine matches the spec.

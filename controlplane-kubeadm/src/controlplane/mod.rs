@@ -7,12 +7,14 @@ mod desired_state;
 mod expiry;
 mod facts;
 mod health;
+mod in_place;
 mod objects;
 mod observe;
 mod requeue;
 mod restore;
 mod status;
 mod unattended;
+mod unwatched;
 mod watches;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -27,8 +29,8 @@ use etcd::EtcdTimeouts;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use manager::{
-    ErrorCategory, EventRecorder, ObjectKey, Outcome, ReconcileError, Reconciler, clock::Clock, random::Random,
-    workload::WorkloadClusters,
+    ErrorCategory, EventRecorder, ObjectKey, Outcome, ReconcileError, Reconciler, clock::Clock, extensions::Extensions,
+    random::Random, rechecks::Rechecks, workload::WorkloadClusters,
 };
 use parking_lot::Mutex;
 
@@ -76,6 +78,9 @@ struct ControlPlaneReconciler {
     caches: Caches,
     actor: Actor,
     external_objects: Arc<ExternalObjects>,
+    rechecks: Rechecks,
+    /// Absent without the feature gate `InPlaceUpdates`.
+    extensions: Option<Extensions>,
     secrets: ClusterSecrets,
     workload: WorkloadClusters,
     machine_connector: Arc<dyn MachineConnector>,
@@ -102,6 +107,8 @@ struct RetainedState {
     delayed_since: Option<Duration>,
     /// Since when only the kubelet of a Machine has answered the probes of a restore, by name.
     without_etcd: HashMap<String, Timestamp>,
+    /// Since when each reconcile has found a problem, without a new read of the Secrets.
+    problem_since: Option<Duration>,
     /// What was read of its certificates.
     certificates: expiry::Readings,
     /// The Cluster for which metrics are exported.
@@ -113,7 +120,9 @@ impl ControlPlaneReconciler {
     fn forget(&self, key: &ObjectKey) {
         if let Some(cluster) = self.retained.lock().remove(key).and_then(|retained| retained.cluster) {
             expiry::export(&self.metrics, &cluster, &[]);
+            self.secrets.forget(&cluster);
         }
+        self.rechecks.forget(key);
         self.watcher.stop(key);
     }
 
@@ -126,6 +135,7 @@ impl ControlPlaneReconciler {
         paused: ConditionUpdate,
     ) -> Result<Outcome, ReconcileError> {
         let now = self.clock.now();
+        self.expire_unwatched(&control_plane, &cluster);
         let observed = ManagementState::read(&self.caches, &self.external_objects, control_plane, cluster, now).await?;
         let mut report = ReconcileReport::new(&observed, paused);
         if let Some(refusal) = decide::adoption::refusal(&observed) {
@@ -146,6 +156,8 @@ impl ControlPlaneReconciler {
         // Conflicts are expected and retried. Every other error is reported in the conditions.
         let failure = result.as_ref().err().filter(|error| error.category != ErrorCategory::Conflict);
         report.failure = failure.map(ToString::to_string).or_else(|| report.add_ons.clone());
+        let has_problem = failure.is_some() || report.is_unreadable || report.expiring.is_some();
+        let next_read = self.plan_next_read(key, has_problem);
         let completed = report.deletion == Some(DeletionStep::Completed);
         let written = if completed { Ok(None) } else { self.write_status(&observed, &report, result.is_ok()).await };
         self.emit_events(&observed, events::collect(&report, result.as_ref().err())).await;
@@ -158,7 +170,7 @@ impl ControlPlaneReconciler {
             self.workload.forget(&ObjectKey::of(&*observed.cluster));
             return Ok(Outcome::AwaitChange);
         }
-        Ok(outcome.requeue_within(status_delay))
+        Ok(outcome.requeue_within(status_delay).requeue_within(next_read))
     }
 
     async fn reconcile_normal(
@@ -202,7 +214,8 @@ impl ControlPlaneReconciler {
             certificates_available: report.certificates.status == Status::True,
         };
         report.add_inspection(observed, &inspection, readiness, self.random.below(u64::MAX));
-        report.expiring = self.check_expiry(key, observed, None).await?;
+        report.facts.updates_in_place = self.extensions.is_some();
+        report.expiring = self.check_expiry(key, observed).await?;
         let restores = self.reconcile_restores(key, observed, &inspection, report).await?;
         if report.restoring.is_some() {
             return Ok(Outcome::AwaitChange.requeue_within(restores));
@@ -227,8 +240,10 @@ impl ControlPlaneReconciler {
                 report.owner_remediated.insert(record.machine.clone(), Some(failed));
             }
         }
-        if decision.next == Ok(Step::Maintain) && inspection.workload.is_ok() {
-            report.expiring = self.check_expiry(key, observed, inspection.client.as_ref()).await?;
+        if let (Ok(Step::Maintain), Ok(_), Some(client)) = (&decision.next, &inspection.workload, &inspection.client)
+            && self.read_kubelets_if_due(key, observed, client).await?
+        {
+            report.expiring = self.check_expiry(key, observed).await?;
         }
         Ok(self.limit_requeue_delay(key, observed, &inspection, report, performed?).requeue_within(restores))
     }
@@ -289,6 +304,7 @@ impl Reconciler for ControlPlaneReconciler {
         let pause = paused::condition(Some(&cluster), &control_plane.metadata);
         if paused::is_paused(Some(&cluster), &control_plane.metadata) {
             self.watcher.stop(key);
+            self.rechecks.forget(key);
             self.write_paused(&control_plane, pause).await?;
             return Ok(Outcome::AwaitChange);
         }

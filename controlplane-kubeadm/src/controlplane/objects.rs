@@ -191,6 +191,17 @@ pub fn kubeadm_config(desired: &DesiredState, name: &str, command: KubeadmComman
     KubeadmConfig { metadata, spec: ConfigSpec(spec), status: None }
 }
 
+/// Returns a KubeadmConfig as the body of an apply.
+pub fn config_body(config: KubeadmConfig) -> Value {
+    let mut body = json!(config);
+    body["apiVersion"] = json!(bootstrap::API_VERSION);
+    body["kind"] = json!("KubeadmConfig");
+    if let Some(fields) = body.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    body
+}
+
 /// Why a template cannot be cloned.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {

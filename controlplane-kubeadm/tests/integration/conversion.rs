@@ -13,7 +13,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::{Value, json};
 
 fn convert(document: Value, version: &str) -> Result<Value, ConvertError> {
-    conversion::convert(document, version, &|_, _| None)
+    conversion::convert(document, version, None)
 }
 
 const CONVERSION_DATA: &str = "cluster.x-k8s.io/conversion-data";

@@ -8,6 +8,10 @@ rules:
 - apiGroups: [apiextensions.k8s.io]
   resources: [customresourcedefinitions]
   verbs: [get]
+# It calls runtime extensions for in-place updates. Add the watched namespace below if they select namespaces.
+- apiGroups: [runtime.cluster.x-k8s.io]
+  resources: [extensionconfigs]
+  verbs: [list]
 # The DCS provider marks its VMs with the UID of this namespace.
 - apiGroups: [""]
   resources: [namespaces]

@@ -21,6 +21,11 @@ const WORKERS: u16 = 10;
 /// Maximum index of a cluster in the site's /16 network.
 pub const LAST_INDEX: u16 = (u16::MAX - BLOCKS_FROM) / BLOCK - 1;
 
+/// First address of the pools that are larger than the published ones, and the size of each.
+const LARGE_POOLS: (u16, u16) = (0x4000, 0x800);
+/// Maximum index of a cluster with such a pool.
+pub const LAST_LARGE_INDEX: u16 = (u16::MAX - LARGE_POOLS.0) / LARGE_POOLS.1 - 1;
+
 /// Format of bootstrap data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum BootFormat {
@@ -95,6 +100,21 @@ impl Shape {
     fn address(&self, number: u16) -> Ipv4Addr {
         let [third, fourth] = (BLOCKS_FROM + self.index * BLOCK + number).to_be_bytes();
         self.network.address(third, fourth)
+    }
+
+    /// Gives the pool of the workers this number of entries, without persistent disks and further NICs.
+    pub fn fill_pool(&self, pool: &mut Value, entries: u16) -> Result<()> {
+        let mut template = pool["spec"]["pool"][0].as_object().cloned().context("the pool has no entry")?;
+        template.retain(|key, _| !["persistentDisk", "additionNic"].contains(&key.as_str()));
+        let entry = |number: u16| {
+            let (mut entry, host) = (Value::from(template.clone()), format!("{}-worker-{number}", self.name));
+            let [third, fourth] = (LARGE_POOLS.0 + LARGE_POOLS.1 * self.index + number).to_be_bytes();
+            (entry["hostname"], entry["machineName"]) = (json!(host), json!(host));
+            entry["ip"] = json!(self.network.address(third, fourth));
+            entry
+        };
+        pool["spec"]["pool"] = (0..entries).map(entry).collect();
+        Ok(())
     }
 
     /// Load balancer with the whole control plane pool as back ends.

@@ -6,7 +6,6 @@
 
 use std::{
     fs,
-    net::Ipv4Addr,
     time::{Duration, Instant},
 };
 
@@ -269,28 +268,10 @@ async fn create(environment: &Environment, shape: &Shape, workers: u16, id: &str
         if object["metadata"]["name"] != format!("{}-worker-pool", shape.name) {
             continue;
         }
-        let pool = object["spec"]["pool"].as_array_mut().context("the pool has no entries")?;
-        let template = pool.first().cloned().context("the pool has no entry")?;
-        pool.clear();
-        for number in 0..workers {
-            let mut entry = template.clone();
-            let host = format!("{}-worker-{number}", shape.name);
-            (entry["hostname"], entry["machineName"]) = (json!(host), json!(host));
-            entry["ip"] = json!(address(shape, number).to_string());
-            if let Some(entry) = entry.as_object_mut() {
-                entry.retain(|key, _| !["persistentDisk", "additionNic"].contains(&key.as_str()));
-            }
-            pool.push(entry);
-        }
+        shape.fill_pool(object, workers)?;
     }
     // kubectl's client-side apply stores a copy of the pool in an annotation, which has no room for 1,000 entries.
     environment.management.apply(&manifests::list(&objects)).await
-}
-
-/// Returns an address that no cluster of the published size uses.
-fn address(shape: &Shape, number: u16) -> Ipv4Addr {
-    let [third, fourth] = (0x4000 + 0x800 * shape.index + number).to_be_bytes();
-    shape.network.address(third, fourth)
 }
 
 /// Returns the seconds until each VM that was created after `started` was provisioned.

@@ -272,7 +272,7 @@ impl Environment {
             self.stop_manager(provider).await;
         }
         self.clusterctl.upgrade(&self.management, kubeadm).await?;
-        self.restart_managers(&[BOOTSTRAP, CONTROL_PLANE]).await?;
+        self.start_managers(&[BOOTSTRAP, CONTROL_PLANE], &[]).await?;
         stage.done(name(kubeadm));
         Ok(())
     }
@@ -288,17 +288,34 @@ impl Environment {
         self.clusterctl.use_manifests_of(&paths::workspace())?;
         self.clusterctl.upgrade_all(&self.management).await?;
         self.adapter = self.site.start_adapter(inputs, &self.dir, &self.crash_points)?;
-        self.restart_managers(&[BOOTSTRAP, CONTROL_PLANE, DCS]).await?;
+        self.start_managers(&[BOOTSTRAP, CONTROL_PLANE, DCS], &[]).await?;
         stage.done("");
         Ok(())
     }
 
+    /// Restarts managers with further arguments, in place of those of an earlier call.
+    pub async fn restart_managers(&mut self, providers: &[Provider], extra: &[String]) -> Result<()> {
+        for provider in providers {
+            self.stop_manager(*provider).await;
+        }
+        self.start_managers(providers, extra).await
+    }
+
+    /// Restarts the adapter with further arguments, in place of those of an earlier call.
+    pub async fn restart_adapter(&mut self, extra: &[String]) -> Result<()> {
+        self.adapter.stop().await;
+        self.site.adapter_arguments = extra.to_vec();
+        self.adapter = self.site.start_adapter(&self.inputs, &self.dir, &self.crash_points)?;
+        Ok(())
+    }
+
     /// Starts stopped managers as their Deployments describe them now.
-    async fn restart_managers(&mut self, providers: &[Provider]) -> Result<()> {
+    async fn start_managers(&mut self, providers: &[Provider], extra: &[String]) -> Result<()> {
         for index in 0..self.managers.len() {
             let provider = self.managers[index].0.provider();
             if providers.contains(&provider) {
-                let installed = self.launcher().manager(provider, self.arguments(provider, &Setup::default())).await?;
+                let arguments = [&self.arguments(provider, &Setup::default()), extra].concat();
+                let installed = self.launcher().manager(provider, arguments).await?;
                 let process = installed.start()?;
                 self.managers[index] = (installed, process);
             }

@@ -34,6 +34,8 @@ pub struct Site {
     pub process: Option<Process>,
     /// Certificate authority of its REST API.
     pub ca: PathBuf,
+    /// Further arguments of the adapter.
+    pub adapter_arguments: Vec<String>,
     http: reqwest::Client,
     control: String,
     real_time: bool,
@@ -74,7 +76,14 @@ impl Site {
                 matches!(probe.send().await, Ok(answer) if answer.status().is_success())
             })
             .await?;
-        Ok(Self { process: Some(process), ca: data.join("ca.crt"), http, control, real_time: setup.real_time })
+        Ok(Self {
+            process: Some(process),
+            ca: data.join("ca.crt"),
+            adapter_arguments: Vec::new(),
+            http,
+            control,
+            real_time: setup.real_time,
+        })
     }
 
     /// URL of the page that shows the site.
@@ -85,7 +94,7 @@ impl Site {
     /// Returns the site for another environment.
     pub fn share(&self) -> Self {
         let (ca, http, control) = (self.ca.clone(), self.http.clone(), self.control.clone());
-        Self { process: None, ca, http, control, real_time: self.real_time }
+        Self { process: None, ca, adapter_arguments: Vec::new(), http, control, real_time: self.real_time }
     }
 
     /// Reads a document of the control API, for example `vms`, `volumes`, `files` or `audit`.
@@ -109,6 +118,7 @@ impl Site {
         let mut adapter = Command::new(inputs.binaries.join("basalt-dcs-adapter"));
         adapter
             .arg("serve")
+            .args(&self.adapter_arguments)
             .arg(format!("--socket={}", adapter_socket(dir).display()))
             .arg(format!("--ca-file={}", self.ca.display()))
             .env(fault::VARIABLE, crash_points.folder());

@@ -14,7 +14,7 @@ use jiff::SignedDuration;
 use kube::Client;
 use manager::{
     BlockingExecutor, Dependencies, Manager, PodIdentity, ProviderIdentity, Webhooks,
-    cli::{FeatureGates, IgnoredFlags, ManagerArgs, MigrationPhases, RequestArgs, TlsArgs},
+    cli::{ExtensionArgs, FeatureGates, IgnoredFlags, ManagerArgs, MigrationPhases, RequestArgs, TlsArgs},
     client::{ClientError, Clients, WorkloadClientFactory},
     fault::{CrashHook, CrashPosition},
     metrics::Metrics,
@@ -149,7 +149,7 @@ impl Instance {
         let workload_client_factory: WorkloadClientFactory =
             Arc::new(move |_| Ok::<_, ClientError>(connect_workload()));
         let dependencies = Dependencies {
-            pod: PodIdentity { name: network.instance.to_string(), namespace: "default".to_owned() },
+            pod: PodIdentity { name: network.instance.to_string(), namespace: "default".to_owned(), in_cluster: None },
             clients,
             client_factory: Arc::new(move || Ok(client.clone())),
             clock: Arc::new(self.environment.journal.clock().with_skew(skew)),
@@ -233,6 +233,7 @@ fn arguments(leader_elect: bool) -> ManagerArgs {
         sync_period: Duration::from_secs(300),
         crd_migration_phases: MigrationPhases { storage_version: false, managed_fields: false },
         requests: RequestArgs::default(),
+        extensions: ExtensionArgs::default(),
         tls: TlsArgs::default(),
         ignored_flags: IgnoredFlags::default(),
         telemetry: TelemetryArgs { v: 0, logging_format: LoggingFormat::Text, otlp_endpoint: None, trace_ratio: 0.0 },

@@ -13,7 +13,7 @@ use xtask::{command, progress::Progress, toolchain};
 const NAMES: [&str; 6] = ["kubeadm", "kubelet", "kubectl", "containerd", "containerd-shim-runc-v2", "ctr"];
 
 /// Directories in `e2e/toolchain` that pin a version of Kubernetes.
-const PINNED: [&str; 2] = ["kubernetes", "kubernetes-previous"];
+const PINNED: [&str; 3] = ["kubernetes", "kubernetes-previous", "kubernetes-next"];
 
 /// Source of the programs.
 #[derive(Debug, PartialEq)]

@@ -131,8 +131,8 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
     let listed = command::output(list.args(options.soak.then_some("--soak")))?;
     let is_needed = |need: &Need| listed.lines().any(|line| line == name(*need));
     if guests == Guests::Sandbox {
-        let previous = is_needed(&Need::PreviousKubernetes).then(|| toolchain::previous_kubernetes(progress));
-        prepared.build_images(previous.transpose()?.as_deref())?;
+        let next = is_needed(&Need::NextKubernetes).then(|| toolchain::next_kubernetes(progress));
+        prepared.build_images(next.transpose()?.as_deref())?;
     }
     for need in Need::value_variants().iter().copied().filter(is_needed) {
         match need {
@@ -149,7 +149,7 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
                 command::run(Command::new(env::current_exe()?).arg("release"), &stage)?;
                 stage.done("");
             }
-            Need::PreviousKubernetes | Need::Minio => {}
+            Need::NextKubernetes | Need::Minio => {}
             Need::NodeImage => qemu::prepare(prepared, image::NODE_IMAGE, progress)?,
             Need::PlainImage => qemu::prepare(prepared, qemu::PLAIN_IMAGE, progress)?,
         }

@@ -9,8 +9,10 @@ use crate::progress::Progress;
 
 /// The release that the pinned Kubernetes installs.
 pub const PINNED: &[Module] = &[ETCD];
+/// The release that the newest Kubernetes installs.
+pub const NEXT: Module = Module { folder: "etcd-3.7", ..ETCD };
 /// The releases of all supported versions of Kubernetes.
-pub const ALL: &[Module] = &[Module { folder: "etcd-3.5", ..ETCD }, ETCD, Module { folder: "etcd-3.7", ..ETCD }];
+pub const ALL: &[Module] = &[Module { folder: "etcd-3.5", ..ETCD }, ETCD, NEXT];
 
 const PROGRAMS: [(&str, &str); 2] = [("etcd", "go.etcd.io/etcd/server/v3"), ("etcdutl", "go.etcd.io/etcd/etcdutl/v3")];
 

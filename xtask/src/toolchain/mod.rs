@@ -93,8 +93,11 @@ const KUBERNETES: Module = Module {
     omits: &[],
 };
 
-/// The previous minor version of Kubernetes, for upgrades of sandbox guests.
+/// The previous minor version of Kubernetes, for node images.
 const PREVIOUS_KUBERNETES: Module = Module { folder: "kubernetes-previous", tags: "", ..KUBERNETES };
+
+/// The newest minor version of Kubernetes, for node images and upgrades of sandbox guests.
+const NEXT_KUBERNETES: Module = Module { folder: "kubernetes-next", ..KUBERNETES };
 
 /// The modules of environments, in the order of their builds.
 pub const MODULES: &[Module] = &[
@@ -334,7 +337,8 @@ pub fn version_of(folder: &str) -> Result<String> {
 }
 
 fn module(folder: &str) -> Result<&'static Module> {
-    let module = MODULES.iter().chain([&PREVIOUS_KUBERNETES, &FLUX]).find(|module| module.folder == folder);
+    let module =
+        MODULES.iter().chain([&PREVIOUS_KUBERNETES, &NEXT_KUBERNETES, &FLUX]).find(|module| module.folder == folder);
     module.with_context(|| format!("{folder} is not pinned under e2e/toolchain"))
 }
 
@@ -343,12 +347,13 @@ pub fn ignition_validate(progress: &Progress) -> Result<PathBuf> {
     IGNITION.cached("ignition-validate", "github.com/coreos/ignition/v2/validate", Build::Debug, progress)
 }
 
-/// Returns a directory with the previous minor version of Kubernetes. Builds the missing programs, which takes minutes.
-pub fn previous_kubernetes(progress: &Progress) -> Result<PathBuf> {
-    for (binary, package) in PREVIOUS_KUBERNETES.binaries {
-        PREVIOUS_KUBERNETES.cached(binary, package, Build::Debug, progress)?;
-    }
-    PREVIOUS_KUBERNETES.cache_dir(Build::Debug)
+/// Returns a directory with the newest Kubernetes and its etcd. Builds the missing programs, which takes minutes.
+pub fn next_kubernetes(progress: &Progress) -> Result<PathBuf> {
+    let kubernetes = NEXT_KUBERNETES.binaries.iter().map(|binary| (&NEXT_KUBERNETES, binary));
+    let programs = kubernetes
+        .chain([(&etcd::NEXT, &ETCD.binaries[0])])
+        .map(|(module, (name, package))| Ok((name, module.cached(name, package, Build::Debug, progress)?)));
+    link(&programs.collect::<Result<Vec<_>>>()?)
 }
 
 /// Returns the path of Flux's `kustomize-controller`. Builds it if it is not in the cache.

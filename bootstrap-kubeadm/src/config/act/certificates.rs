@@ -1,5 +1,7 @@
 //! Effects on the Secrets with the certificates of a cluster.
 
+use std::sync::Arc;
+
 use cluster_api::owner;
 use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::OwnerReference};
 use kube::ResourceExt;
@@ -31,9 +33,14 @@ impl Actor {
         role: MachineRole,
     ) -> Result<(Certificates, KubeadmConfigSpec), CertificatesError> {
         let (key, mut spec) = (certificates::secret_key(facts, Purpose::ClusterCa), facts.config.spec.0.clone());
-        // A pool generates its data again and again, and cannot be rotated.
-        let authority = if facts.owner.is_pool { None } else { self.secrets.get_live(&key).await? };
-        let revision = authority.map_or(0, |secret| rotation::revision(&*secret));
+        let revision_of = |secret: Option<Arc<Secret>>| secret.map_or(0, |secret| rotation::revision(&*secret));
+        let revision = match role {
+            // A pool generates its data again and again, and cannot be rotated.
+            _ if facts.owner.is_pool => 0,
+            // A worker that misses the start of the first rotation has no revision, so that rotation replaces it.
+            MachineRole::JoinWorker if revision_of(self.secrets.get(&key).await?) == 0 => 0,
+            _ => revision_of(self.secrets.get_live(&key).await?),
+        };
         if revision == 0 {
             return Ok((certificates::find_certificates(facts, role, &self.secrets).await?, spec));
         }

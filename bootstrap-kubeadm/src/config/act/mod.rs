@@ -81,7 +81,7 @@ impl Actor {
         Self {
             writer: manager.writer(),
             secrets: manager.secrets(),
-            workload: manager.workload(),
+            workload: manager.workload().dropping_unused_after(tokens::UNUSED_CLIENT),
             clock: manager.clock(),
             random: manager.random(),
             blocking_executor: manager.blocking_executor(),
@@ -380,7 +380,7 @@ impl Actor {
                 }
             }
         }
-        report.set_data_secret(facts.config.name_any());
+        report.set_stored(facts.config.name_any());
         Ok(())
     }
 }

@@ -1,5 +1,7 @@
 //! Effects on bootstrap tokens in the workload cluster.
 
+use std::time::Duration;
+
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::{Api, api::PostParams};
 use kubeadm::token::{self, Token, TokenAction};
@@ -15,7 +17,9 @@ use super::{
 };
 
 /// Requeue interval while the workload cluster is unreachable. It is usually starting.
-const WAIT_FOR_CLUSTER: std::time::Duration = std::time::Duration::from_secs(3);
+const WAIT_FOR_CLUSTER: Duration = Duration::from_secs(3);
+/// Time without use after which the client of a workload cluster is dropped. It is only needed while machines join.
+pub(super) const UNUSED_CLIENT: Duration = Duration::from_secs(15);
 
 const TOKEN_DELETED: &str =
     "the bootstrap token was deleted before the Machine joined the cluster; delete the Machine to replace it";

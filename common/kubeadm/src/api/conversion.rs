@@ -10,6 +10,8 @@ mod spec;
 mod status;
 mod value;
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value, json};
 
 pub use spec::{spec_to_v1beta1, spec_to_v1beta2};
@@ -92,7 +94,7 @@ pub fn convert_with(
         (true, "v1beta2", "v1beta1") => {
             let hub = without_metadata(&object);
             down(&mut object)?;
-            put_annotation(&mut object, &hub);
+            put_annotation(&mut object, hub);
         }
         _ => return Err(unknown(&object, desired)),
     }
@@ -112,14 +114,11 @@ fn version_of(api_version: &str) -> &str {
     api_version.rsplit('/').next().unwrap_or_default()
 }
 
-fn without_metadata(object: &Value) -> Value {
-    let mut copy = object.clone();
-    if let Some(fields) = copy.as_object_mut() {
-        for field in ["metadata", "apiVersion", "kind"] {
-            fields.remove(field);
-        }
-    }
-    copy
+/// Returns the content of an object as JSON.
+fn without_metadata(object: &Value) -> String {
+    let is_content = |(field, _): &(&String, &Value)| !["metadata", "apiVersion", "kind"].contains(&field.as_str());
+    let content: BTreeMap<_, _> = object.as_object().into_iter().flatten().filter(is_content).collect();
+    serde_json::to_string(&content).unwrap_or_default()
 }
 
 fn take_annotation(object: &mut Value) -> Value {
@@ -133,12 +132,12 @@ fn take_annotation(object: &mut Value) -> Value {
     text.as_ref().and_then(Value::as_str).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-fn put_annotation(object: &mut Value, hub: &Value) {
+fn put_annotation(object: &mut Value, hub: String) {
     if let Some(fields) = object.as_object_mut() {
         let metadata = fields.entry("metadata").or_insert_with(|| Value::Object(Map::new()));
         if let Some(metadata) = metadata.as_object_mut() {
             let annotations = metadata.entry("annotations").or_insert_with(|| Value::Object(Map::new()));
-            annotations[CONVERSION_DATA] = Value::String(hub.to_string());
+            annotations[CONVERSION_DATA] = Value::String(hub);
         }
     }
 }

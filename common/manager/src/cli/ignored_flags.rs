@@ -13,16 +13,13 @@ enum Value {
 
 const DIAGNOSTICS: &str = "read /metrics and /debug/state of --diagnostics-address";
 const LOG: &str = "use --v, --logging-format or the environment variable RUST_LOG";
-const EXTENSIONS: &str = "this provider does not call runtime extensions";
 
 /// Name of the flag, kind of its value, and the alternative that help and log mention.
-const FLAGS: [(&str, Value, &str); 12] = [
+const FLAGS: [(&str, Value, &str); 10] = [
     ("clustercache-concurrency", Value::Needed, "set the concurrency of the controllers"),
     ("profiler-address", Value::Needed, DIAGNOSTICS),
     ("contention-profiling", Value::Optional, DIAGNOSTICS),
     ("etcd-client-log-level", Value::Needed, LOG),
-    ("runtime-extension-client-cert-file", Value::Needed, EXTENSIONS),
-    ("runtime-extension-client-key-file", Value::Needed, EXTENSIONS),
     ("vmodule", Value::Needed, LOG),
     ("log-flush-frequency", Value::Needed, "the log is not buffered"),
     ("log-text-split-stream", Value::Optional, LOG),

@@ -1,17 +1,16 @@
 //! Decodes objects one by one, so that one invalid object does not hide all others of its kind.
 
-use std::{
-    borrow::Cow,
-    fmt::{self, Debug},
-};
+use std::borrow::Cow;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use serde::{
     Deserialize, Deserializer,
-    de::{DeserializeOwned, DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor},
+    de::{DeserializeOwned, Error},
 };
-use serde_json::{Map, Value};
+use serde_json::Value;
+
+use crate::managed_fields::WithoutManagedFields;
 
 /// An object of a list or watch, or the reason why it cannot be decoded. Unlike kube's `DeserializeGuard`, it decodes
 /// without a second copy and supports metadata-only kinds.
@@ -28,7 +27,7 @@ pub(super) struct Invalid {
 
 impl<'de, K: DeserializeOwned> Deserialize<'de> for Decoded<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = deserializer.deserialize_map(WithoutManagedFields { depth: 0 })?;
+        let WithoutManagedFields(value) = WithoutManagedFields::deserialize(deserializer)?;
         let reason = match K::deserialize(&value) {
             Ok(object) => return Ok(Self(Ok(object))),
             Err(error) => error.to_string(),
@@ -36,52 +35,6 @@ impl<'de, K: DeserializeOwned> Deserialize<'de> for Decoded<K> {
         let metadata = ObjectMeta::deserialize(value.get("metadata").unwrap_or(&Value::Null))
             .map_err(|error| D::Error::custom(format!("metadata: {error}")))?;
         Ok(Self(Err(Invalid { metadata, reason })))
-    }
-}
-
-/// Decodes an object without its managed fields. Nothing reads them, and decoded they take many times their size.
-struct WithoutManagedFields {
-    /// 0 for the object itself, 1 for its metadata.
-    depth: u8,
-}
-
-impl<'de> DeserializeSeed<'de> for WithoutManagedFields {
-    type Value = Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for WithoutManagedFields {
-    type Value = Value;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
-        let mut fields = Map::new();
-        while let Some(name) = entries.next_key::<String>()? {
-            match (self.depth, name.as_str()) {
-                (0, "metadata") => {
-                    let metadata = entries.next_value_seed(Self { depth: 1 })?;
-                    fields.insert(name, metadata);
-                }
-                (1, "managedFields") => {
-                    entries.next_value::<IgnoredAny>()?;
-                }
-                _ => {
-                    let value = entries.next_value()?;
-                    fields.insert(name, value);
-                }
-            }
-        }
-        Ok(Value::Object(fields))
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<Value, E> {
-        Ok(Value::Null)
     }
 }
 

@@ -43,7 +43,7 @@ use store::Store;
 use crate::{ObjectKey, random::Random};
 
 /// Annotation of client-side apply. It holds a copy of the object, and nothing reads it.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// A kind that an [`Informer`] can cache. Use `PartialObjectMeta<K>` to cache only the metadata of objects.
 pub trait CacheableResource:

@@ -13,7 +13,7 @@ use kube::core::{
     admission::{AdmissionRequest, AdmissionResponse, AdmissionReview},
     response::{StatusCause, StatusDetails},
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// Operation on an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,14 +78,13 @@ impl std::fmt::Display for FieldError {
 
 pub(super) fn mutate(body: &[u8], default: fn(&mut Value, &Request) -> Result<(), Vec<FieldError>>) -> Response {
     respond(body, |review, request| {
-        let before = request.object.clone();
-        let mut after = before.clone();
+        let mut after = request.object.clone();
         default(&mut after, request)?;
-        if after == before {
+        if after == request.object {
             return Ok(review);
         }
         let fallback = review.clone();
-        let patched = review.with_patch(json_patch::diff(&before, &after));
+        let patched = review.with_patch(json_patch::diff(&request.object, &after));
         Ok(patched.unwrap_or_else(|error| fallback.deny(error.to_string())))
     })
 }
@@ -141,10 +140,20 @@ fn respond(
     Json(answer.into_review()).into_response()
 }
 
+/// Returns an object without its managed fields, which no webhook reads or changes.
+fn to_value(mut object: DynamicObject) -> Value {
+    object.metadata.managed_fields = None;
+    let data = std::mem::replace(&mut object.data, Value::Object(Map::new()));
+    let mut value = serde_json::to_value(object).unwrap_or_default();
+    if let (Value::Object(fields), Value::Object(data)) = (&mut value, data) {
+        fields.extend(data);
+    }
+    value
+}
+
 fn to_request(request: AdmissionRequest<DynamicObject>) -> Request {
     use kube::core::admission::Operation as Asked;
-    let value =
-        |object: Option<DynamicObject>| object.and_then(|object| serde_json::to_value(object).ok()).unwrap_or_default();
+    let value = |object: Option<DynamicObject>| object.map(to_value).unwrap_or_default();
     // The name depends on whether the controller manager uses a service account for each controller.
     let collectors = ["system:serviceaccount:kube-system:generic-garbage-collector", "system:kube-controller-manager"];
     Request {

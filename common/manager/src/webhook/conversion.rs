@@ -6,33 +6,51 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-pub(super) fn convert(body: &[u8], convert: impl Fn(Value, &str) -> Result<Value, String>) -> Response {
-    let mut review: Value = match serde_json::from_slice(body) {
-        Ok(review) => review,
+use crate::managed_fields::WithoutManagedFields;
+
+#[derive(Deserialize)]
+struct Review {
+    request: Request,
+}
+
+#[derive(Deserialize)]
+struct Request {
+    uid: String,
+    #[serde(rename = "desiredAPIVersion")]
+    desired: String,
+    /// Of the metadata in the response, the API server takes only labels and annotations.
+    objects: Vec<WithoutManagedFields>,
+}
+
+pub(super) async fn convert<F>(body: &[u8], convert: impl Fn(Value, String) -> F) -> Response
+where
+    F: Future<Output = Result<Value, String>>,
+{
+    let Request { uid, desired, objects } = match serde_json::from_slice::<Review>(body) {
+        Ok(review) => review.request,
         Err(error) => return (StatusCode::BAD_REQUEST, format!("not a ConversionReview: {error}")).into_response(),
     };
-    let request = review["request"].take();
-    let (uid, desired) = (request["uid"].clone(), request["desiredAPIVersion"].as_str().unwrap_or_default().to_owned());
-    let Value::Array(objects) = request["objects"].clone() else {
-        return (StatusCode::BAD_REQUEST, "not a ConversionReview: it has no objects").into_response();
-    };
-    let converted: Result<Vec<Value>, String> = objects
-        .into_iter()
-        .map(|object| {
-            let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-            convert(object, &desired).map_err(|error| format!("{name}: {error}"))
-        })
-        .collect();
-    let response = match converted {
-        Ok(objects) => json!({"uid": uid, "convertedObjects": objects, "result": {"status": "Success"}}),
-        Err(message) => {
-            json!({"uid": uid, "convertedObjects": [], "result": {"status": "Failure", "message": message}})
+    let (mut converted, mut result) = (Vec::new(), json!({"status": "Success"}));
+    for WithoutManagedFields(object) in objects {
+        let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+        match convert(object, desired.clone()).await {
+            Ok(object) => converted.push(object),
+            Err(error) => {
+                (converted, result) = (Vec::new(), json!({"status": "Failure", "message": format!("{name}: {error}")}));
+                break;
+            }
         }
-    };
-    Json(json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview", "response": response}))
-        .into_response()
+        // A long list must not block the controllers.
+        tokio::task::consume_budget().await;
+    }
+    let response = json!({"uid": uid, "result": result});
+    let mut review = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "ConversionReview", "response": response});
+    // `json!` would copy them.
+    review["response"]["convertedObjects"] = Value::Array(converted);
+    Json(review).into_response()
 }
 
 #[cfg(test)]
@@ -50,7 +68,7 @@ mod tests {
 
     #[tokio::test]
     async fn fails_whole_request_when_one_object_is_invalid() {
-        let upgrade: fn(Value, &str) -> Result<Value, String> = |mut object, desired| {
+        let upgrade = |mut object: Value, desired: String| async move {
             if object["bad"] == true {
                 return Err("spec.x: has no equivalent in g/v2".to_owned());
             }
@@ -58,10 +76,11 @@ mod tests {
             Ok(object)
         };
         let good =
-            response_of(convert(&review(&json!([{"apiVersion": "g/v1"}, {"apiVersion": "g/v1"}])), upgrade)).await;
+            response_of(convert(&review(&json!([{"apiVersion": "g/v1"}, {"apiVersion": "g/v1"}])), upgrade).await)
+                .await;
         assert_eq!(good["convertedObjects"], json!([{"apiVersion": "g/v2"}, {"apiVersion": "g/v2"}]));
         let bad = review(&json!([{"apiVersion": "g/v1"}, {"bad": true, "metadata": {"name": "b"}}]));
-        let bad = response_of(convert(&bad, upgrade)).await;
+        let bad = response_of(convert(&bad, upgrade).await).await;
         assert_eq!(bad["convertedObjects"], json!([]));
         assert_eq!(bad["result"]["message"], "b: spec.x: has no equivalent in g/v2");
     }

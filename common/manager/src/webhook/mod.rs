@@ -33,6 +33,9 @@ const ADMISSION_LIMIT: usize = 8 << 20;
 /// Maximum size of a conversion request, in bytes. One request can contain a whole list of objects.
 const CONVERSION_LIMIT: usize = 64 << 20;
 
+/// Size from which an admission request is handled on a blocking thread, in bytes. Smaller ones take a few milliseconds at most.
+const BLOCKING_SIZE: usize = 256 << 10;
+
 /// Admits a request, whose object it may change. Returns warnings for the user.
 type Admission = Arc<dyn Fn(&mut Request) -> Result<Vec<String>, Vec<FieldError>> + Send + Sync>;
 
@@ -54,7 +57,7 @@ impl Webhooks {
             Ok(Vec::new())
         };
         self.admissions.insert(path.to_owned(), Arc::new(admit));
-        self.route(path, handler(ADMISSION_LIMIT, move |body| admission::mutate(body, default)))
+        self.route(path, admission_handler(move |body| admission::mutate(body, default)))
     }
 
     /// Adds a validating webhook. `validate` returns warnings for the user, or an error for each invalid field.
@@ -66,7 +69,7 @@ impl Webhooks {
     ) -> Self {
         let admit = validate.clone();
         self.admissions.insert(path.to_owned(), Arc::new(move |request| admit(request)));
-        self.route(path, handler(ADMISSION_LIMIT, move |body| admission::validate(body, &validate)))
+        self.route(path, admission_handler(move |body| admission::validate(body, &validate)))
     }
 
     /// Runs the admission webhook of a path, if there is one, for an API server in the same process.
@@ -80,12 +83,12 @@ impl Webhooks {
 
     /// Adds a conversion webhook. `convert` converts an object to the given API version.
     #[must_use]
-    pub fn convert(
-        self,
-        path: &str,
-        convert: impl Fn(Value, &str) -> Result<Value, String> + Clone + Send + Sync + 'static,
-    ) -> Self {
-        self.route(path, handler(CONVERSION_LIMIT, move |body| conversion::convert(body, &convert)))
+    pub fn convert<F>(self, path: &str, convert: impl Fn(Value, String) -> F + Clone + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Value, String>> + Send,
+    {
+        let answer = move |body: Bytes| async move { conversion::convert(&body, convert).await };
+        self.route(path, post(answer).layer(DefaultBodyLimit::max(CONVERSION_LIMIT)))
     }
 
     /// Returns the routes. Responses are limited in time and counted, and a panic is answered with an HTTP error.
@@ -104,9 +107,12 @@ impl Webhooks {
     }
 }
 
-/// Runs the webhook on a blocking thread: a list of large objects takes a while to convert, which would block a worker.
-fn handler(limit: usize, handle: impl Fn(&[u8]) -> Response + Clone + Send + Sync + 'static) -> MethodRouter {
+/// Runs an admission webhook. A large object takes a while, which must not block the controllers.
+fn admission_handler(handle: impl Fn(&[u8]) -> Response + Clone + Send + Sync + 'static) -> MethodRouter {
     let answer = move |body: Bytes| async move {
+        if body.len() < BLOCKING_SIZE {
+            return handle(&body);
+        }
         match tokio::task::spawn_blocking(move || handle(&body)).await {
             Ok(answer) => answer,
             Err(error) => {
@@ -115,7 +121,7 @@ fn handler(limit: usize, handle: impl Fn(&[u8]) -> Response + Clone + Send + Syn
             }
         }
     };
-    post(answer).layer(DefaultBodyLimit::max(limit))
+    post(answer).layer(DefaultBodyLimit::max(ADMISSION_LIMIT))
 }
 
 async fn count(metrics: Arc<Metrics>, request: HttpRequest, next: Next) -> Response {

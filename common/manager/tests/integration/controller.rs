@@ -93,7 +93,7 @@ pub fn manager_with(flags: &[&str], change: impl FnOnce(Dependencies) -> Depende
         ProviderIdentity { name: "test", provider: "test", version: "1", lease: "lease", field_manager: "test" };
     let own = client.clone();
     let dependencies = Dependencies {
-        pod: PodIdentity { name: "test".into(), namespace: "default".into() },
+        pod: PodIdentity { name: "test".into(), namespace: "default".into(), in_cluster: None },
         clients: Clients { call: client.clone(), stream: client },
         client_factory: Arc::new(move || Ok(own.clone())),
         clock: Arc::new(SystemClock),

@@ -10,7 +10,7 @@ use futures::SinkExt;
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::Config;
 use manager::{
-    Dependencies, ObjectKey,
+    Dependencies, InCluster, ObjectKey, PodIdentity,
     client::{Clients, WorkloadClientFactory},
     workload::WorkloadClusters,
 };
@@ -33,7 +33,12 @@ fn clusters(server: &str, factory: Option<WorkloadClientFactory>) -> WorkloadClu
 }
 
 fn manager(server: &str, factory: Option<WorkloadClientFactory>) -> manager::Manager {
+    manager_in(None, server, factory)
+}
+
+fn manager_in(in_cluster: Option<InCluster>, server: &str, factory: Option<WorkloadClientFactory>) -> manager::Manager {
     let (manager, mut management) = manager_with(&[], |default| Dependencies {
+        pod: PodIdentity { in_cluster, ..default.pod.clone() },
         workload_client_factory: factory.unwrap_or(default.workload_client_factory),
         ..default
     });
@@ -89,6 +94,34 @@ async fn drops_the_client_of_a_cluster_that_is_not_used() {
     }
     sleep(Duration::from_secs(30 * 60)).await;
     assert!(client.upgrade().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn reaches_only_its_own_cluster_without_the_load_balancer() {
+    for (uid, expected) in [("own", &["balancer", "service", "service"][..]), ("namesake", &["balancer"; 2])] {
+        let hosts = Arc::new(parking_lot::Mutex::new(Vec::new()));
+        let dialled = Arc::clone(&hosts);
+        let factory = move |config: Config| {
+            dialled.lock().push(config.cluster_url.host().unwrap().to_owned());
+            let (client, mut server) = stub();
+            tokio::spawn(async move {
+                while let Some(request) = server.next_or_end().await {
+                    if request.path.ends_with("/namespaces/default/pods/test") {
+                        request.json(&json!({"metadata": {"uid": uid}}));
+                    } else {
+                        request.fail(403, "Forbidden", 0);
+                    }
+                }
+            });
+            Ok(Clients { call: client.clone(), stream: client })
+        };
+        let in_cluster = InCluster { pod_uid: "own".to_owned(), server: "https://service".parse().unwrap() };
+        let clusters = manager_in(Some(in_cluster), "https://balancer", Some(Arc::new(factory))).workload();
+        clusters.connect(&cluster()).await.unwrap();
+        clusters.forget(&cluster());
+        clusters.connect(&cluster()).await.unwrap();
+        assert_eq!(*hosts.lock(), expected);
+    }
 }
 
 #[tokio::test]

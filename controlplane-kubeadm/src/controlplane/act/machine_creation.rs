@@ -102,12 +102,7 @@ impl Actor {
         let infrastructure = objects::infrastructure(desired, name, &resource.api_version, template)
             .map_err(|error| ReconcileError::new(ErrorCategory::Terminal, error.to_string()))?;
         fault::around("create-infrastructure", self.create_object(&reference, desired, infrastructure)).await?;
-        let mut config = json!(config);
-        config["apiVersion"] = json!(bootstrap::API_VERSION);
-        config["kind"] = json!("KubeadmConfig");
-        if let Some(object) = config.as_object_mut() {
-            object.retain(|_, value| !value.is_null());
-        }
+        let config = objects::config_body(config);
         fault::around("create-config", self.create_object(&config_reference(name), desired, config)).await?;
         let machine = machine_of_kind(&reference.kind);
         let created = fault::around("create-machine", self.writer.apply(&machine, None)).await?;

@@ -74,7 +74,7 @@ impl Actor {
         desired: &DesiredState,
         body: &Value,
     ) -> Result<(), ReconcileError> {
-        let Some(mut live) = self.external_objects.live_metadata(reference, &desired.namespace).await? else {
+        let Some(live) = self.external_objects.live_metadata(reference, &desired.namespace).await? else {
             return Ok(());
         };
         let all = ["labels", "annotations"].map(|field| (field, body["metadata"][field].clone()));
@@ -83,12 +83,34 @@ impl Actor {
             self.record_applied(live.uid, body);
             return Ok(());
         }
-        if let Some(fields) = managed_fields::transfer_metadata(&live).or_else(|| managed_fields::rebuild(&live, body))
-        {
-            let write = self.external_objects.replace_managed_fields(reference, &desired.namespace, &live, &fields);
-            live = fault::around("hand-over-metadata", write).await?;
-        }
+        let live = self.transfer_metadata(reference, desired, live, body).await?;
         fault::around("sync-metadata", self.apply_metadata(reference, desired, &live, body)).await
+    }
+
+    /// Gives the labels and annotations that may change a field manager of their own, unless they have it.
+    pub(super) async fn hand_over_metadata(
+        &self,
+        reference: &ContractReference,
+        desired: &DesiredState,
+    ) -> Result<(), ReconcileError> {
+        let Some(live) = self.external_objects.live_metadata(reference, &desired.namespace).await? else {
+            return Ok(());
+        };
+        let body = self.metadata_body(reference, desired, &live).await?;
+        self.transfer_metadata(reference, desired, live, &body).await.map(drop)
+    }
+
+    async fn transfer_metadata(
+        &self,
+        reference: &ContractReference,
+        desired: &DesiredState,
+        live: ObjectMeta,
+        body: &Value,
+    ) -> Result<ObjectMeta, ReconcileError> {
+        let fields = managed_fields::transfer_metadata(&live).or_else(|| managed_fields::rebuild(&live, body));
+        let Some(fields) = fields else { return Ok(live) };
+        let write = self.external_objects.replace_managed_fields(reference, &desired.namespace, &live, &fields);
+        fault::around("hand-over-metadata", write).await
     }
 
     /// Whether an apply would change the object: a desired field is missing or different, or the last apply had other

@@ -5,6 +5,7 @@
 //! Steps that take several writes first record their intent in an annotation, from which the next reconcile continues.
 
 mod etcd;
+mod in_place;
 mod machine_creation;
 mod machine_updates;
 mod maintain;
@@ -68,6 +69,11 @@ pub const EFFECTS: &[&str] = &[
     "create-machine",
     "delete-leftover",
     "note-on-control-plane",
+    "begin-update",
+    "update-infrastructure",
+    "update-config",
+    "update-machine",
+    "request-update",
     "delete-machine",
     "move-etcd-leader",
     "stop-api-server",
@@ -284,6 +290,16 @@ impl ControlPlaneReconciler {
                 }
                 self.transfer_leadership(inspection, leadership_transfer.as_ref()).await?;
                 if let Some(machine) = observed.machine(machine) {
+                    self.actor.delete_machine(machine).await?;
+                }
+            }
+            Step::UpdateOrDelete { machine, leadership_transfer } => {
+                let template = self.read_template(observed).await?;
+                self.update_kubeadm_config(observed, inspection).await?;
+                if let Some(machine) = observed.machine(machine)
+                    && !self.update_in_place(observed, machine, &template).await?
+                {
+                    self.transfer_leadership(inspection, leadership_transfer.as_ref()).await?;
                     self.actor.delete_machine(machine).await?;
                 }
             }

@@ -20,7 +20,8 @@ use manager::{
     BlockingExecutor, ErrorCategory, Manager, ObjectKey, ReconcileError, Writer,
     clock::Clock,
     fault,
-    secrets::{MAX_AGE, SecretCache, text, value},
+    rechecks::HOURLY,
+    secrets::{SecretCache, text, value},
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -79,7 +80,7 @@ impl ClusterSecrets {
         let access = async {
             let authority = self.ensure_certificate(desired, Purpose::ClusterCa, in_use).await;
             let kubeconfig = match server {
-                Some(server) if authority.is_ok() => self.ensure_kubeconfig(desired, server).await,
+                Some(server) if authority.is_ok() => self.ensure_kubeconfig(desired, server, in_use).await,
                 _ => Ok(()),
             };
             (authority, kubeconfig)
@@ -107,11 +108,14 @@ impl ClusterSecrets {
         let key = ObjectKey::new(&desired.namespace, &name);
         let is_for_external_etcd =
             purpose == Purpose::ApiServerEtcdClient || purpose == Purpose::EtcdCa && !desired.has_managed_etcd();
-        match self.cache.get_within(MAX_AGE, &key).await? {
+        // Few new clusters come with their Secrets, so the attempt to create one stands in for the read.
+        if !in_use && !is_for_external_etcd && self.cache.cached_within(HOURLY, &key).is_none() {
+            self.create_certificate(desired, purpose, &key).await?;
+        }
+        match self.cache.get_within(HOURLY, &key).await? {
             Some(secret) => self.adopt_secret(desired, &secret).await?,
             None if is_for_external_etcd => return Ok(Some(MissingSecret::OfExternalEtcd(name))),
-            None if in_use => return Ok(Some(MissingSecret::Lost(name))),
-            None => self.create_certificate(desired, purpose, &key).await?,
+            None => return Ok(Some(MissingSecret::Lost(name))),
         }
         Ok(None)
     }
@@ -128,8 +132,14 @@ impl ClusterSecrets {
         let pair = self.generate_keys(move || purpose.generate(algorithm, days, now)).await?;
         let data = [("tls.crt", pair.certificate.as_bytes()), ("tls.key", pair.key.as_bytes())];
         let secret = secret(desired, key, &data);
-        let created = fault::around("create-certificate", self.writer.create_secret(&secret, &desired.uid)).await?;
-        self.cache.insert(key, created);
+        fault::around("create-certificate", self.create(&secret)).await
+    }
+
+    /// Creates a Secret and caches it, unless one with its name exists.
+    async fn create(&self, secret: &Secret) -> Result<(), ReconcileError> {
+        if let Some(created) = self.writer.create(secret).await? {
+            self.cache.insert(&ObjectKey::of(secret), created);
+        }
         Ok(())
     }
 
@@ -166,15 +176,25 @@ impl ClusterSecrets {
 
     /// Creates the admin kubeconfig, or renews its client certificate. The rest of an existing kubeconfig is kept:
     /// platforms point it at other addresses, proxies and users.
-    async fn ensure_kubeconfig(&self, desired: &DesiredState, server: &str) -> Result<(), ReconcileError> {
+    async fn ensure_kubeconfig(
+        &self,
+        desired: &DesiredState,
+        server: &str,
+        in_use: bool,
+    ) -> Result<(), ReconcileError> {
         let key = ObjectKey::new(&desired.namespace, kubeconfig::secret_name(&desired.cluster));
-        let Some(found) = self.cache.get_within(MAX_AGE, &key).await? else {
+        let can_sign = self.find_key_pair(desired, Purpose::ClusterCa).await?.is_some_and(|ca| !ca.key.is_empty());
+        let found = if !in_use && can_sign {
+            self.cache.cached_within(HOURLY, &key)
+        } else {
+            self.cache.get_within(HOURLY, &key).await?
+        };
+        if found.is_none() {
             let text = self.new_kubeconfig(desired, server).await?;
             let secret = secret(desired, &key, &[("value", text.as_bytes())]);
-            let created = fault::around("create-kubeconfig", self.writer.create_secret(&secret, &desired.uid)).await?;
-            self.cache.insert(&key, created);
-            return Ok(());
-        };
+            fault::around("create-kubeconfig", self.create(&secret)).await?;
+        }
+        let Some(found) = self.cache.get_within(HOURLY, &key).await? else { return Ok(()) };
         self.adopt_secret(desired, &found).await?;
         if !owner::is_controlled_by(&found.metadata, &desired.uid) {
             // Users renew the kubeconfigs that they provide. One that was adopted just now is checked in the next
@@ -227,7 +247,7 @@ impl ClusterSecrets {
 
     /// Returns a Secret of the cluster.
     pub async fn get(&self, desired: &DesiredState, name: &str) -> Result<Option<Arc<Secret>>, ReconcileError> {
-        self.cache.get_within(MAX_AGE, &ObjectKey::new(&desired.namespace, name)).await
+        self.cache.get_within(HOURLY, &ObjectKey::new(&desired.namespace, name)).await
     }
 
     /// Returns how etcd is reached.
@@ -278,8 +298,18 @@ impl ClusterSecrets {
         created.map_err(|error| ReconcileError::new(ErrorCategory::Waiting(MISSING_SECRET_RETRY), error.to_string()))
     }
 
-    /// Drops the client certificate of a deleted cluster.
+    /// Drops the cached Secrets of a cluster.
+    pub fn expire(&self, cluster: &ObjectKey) {
+        let certificates = Purpose::STACKED.into_iter().chain([Purpose::ApiServerEtcdClient]);
+        let names = certificates.map(|purpose| purpose.secret_name(&cluster.name));
+        for name in names.chain([kubeconfig::secret_name(&cluster.name)]) {
+            self.cache.remove(&cluster.with_name(name));
+        }
+    }
+
+    /// Drops the Secrets and the client certificate of a deleted cluster.
     pub fn forget(&self, cluster: &ObjectKey) {
+        self.expire(cluster);
         self.etcd.lock().remove(cluster);
     }
 }

@@ -4,8 +4,9 @@
 //! 1. remove etcd members that belong to no Machine
 //! 2. finish the deletion of Machines
 //! 3. remediate unhealthy Machines
-//! 4. roll out changes of the spec
-//! 5. scale up or down
+//! 4. wait for an update in place
+//! 5. roll out changes of the spec
+//! 6. scale up or down
 //!
 //! An operation that has to wait also blocks those after it. Otherwise, a second change could start while etcd's quorum
 //! depends on the outcome of the first.
@@ -26,7 +27,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use cluster_api::conditions::ConditionUpdate;
 
-use super::facts::{Facts, MachineFact, RemediationData};
+use super::facts::{Facts, InPlaceUpdate, MachineFact, RemediationData};
 pub use members::MemberRemoval;
 pub use preflight::PreflightCheckResults;
 use projection::{Change, has_healthy_components_after};
@@ -84,6 +85,13 @@ pub enum Step {
         /// Whether this is part of a rollout.
         rollout: bool,
     },
+    /// Lets a runtime extension update an outdated Machine in place, and deletes the Machine if none can.
+    UpdateOrDelete {
+        /// Name of the Machine.
+        machine: String,
+        /// See [`Step::Delete`].
+        leadership_transfer: Option<LeadershipTransfer>,
+    },
     /// Deletes an unhealthy Machine, to be replaced.
     Remediate {
         /// Record of the remediation, to be stored in an annotation.
@@ -100,6 +108,8 @@ pub enum Wait {
     Preflight(PreflightCheckResults),
     /// A Machine is being deleted.
     Terminating,
+    /// A Machine is being updated in place.
+    Updating,
     /// The Node of a Machine is being drained.
     Draining(String),
     /// The API server of a Machine finishes its requests for this time.
@@ -141,6 +151,7 @@ impl Wait {
             ),
             Self::Preflight(_)
             | Self::Terminating
+            | Self::Updating
             | Self::Draining(_)
             | Self::Leaving(_)
             | Self::OtherHook(_)
@@ -217,6 +228,9 @@ fn decide(facts: &Facts, decision: &mut Decision) -> Result<Step, Wait> {
     }
     if let Some(step) = remediate::next(facts, decision) {
         return Ok(step);
+    }
+    if facts.machines.iter().any(|machine| machine.update() == Some(InPlaceUpdate::Running)) {
+        return Err(Wait::Updating);
     }
     // A remediation that is over must not relax the preflight checks.
     let current;
@@ -310,7 +324,19 @@ fn scale_down(facts: &Facts, rollout: bool) -> Result<Step, Wait> {
         return Err(Wait::Preflight(blocked));
     }
     let leadership_transfer = plan_leadership_transfer(facts, leaving)?;
+    if rollout && may_update_in_place(facts, leaving) {
+        return Ok(Step::UpdateOrDelete { machine: leaving.name.clone(), leadership_transfer });
+    }
     Ok(Step::Delete { machine: leaving.name.clone(), leadership_transfer, rollout })
+}
+
+/// A Machine is not updated if the control plane has enough current ones without it, or if it is unhealthy itself.
+fn may_update_in_place(facts: &Facts, machine: &MachineFact) -> bool {
+    let current = facts.machines.iter().filter(|machine| machine.is_up_to_date()).count();
+    facts.updates_in_place
+        && !machine.needs_replacement
+        && current < facts.replicas
+        && !preflight::update(facts).is_blocked()
 }
 
 /// Returns the transfer of etcd leadership that a deletion needs; `None` if the Machine's member is not the leader.

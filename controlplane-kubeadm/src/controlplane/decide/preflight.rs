@@ -98,6 +98,11 @@ pub fn scale_down(facts: &Facts, leaving: &MachineFact) -> PreflightCheckResults
     if carries_nothing { blocked.without_health() } else { blocked }
 }
 
+/// Checks whether a Machine may be updated in place.
+pub fn update(facts: &Facts) -> PreflightCheckResults {
+    check(facts, false, None)
+}
+
 fn has_members(facts: &Facts) -> bool {
     facts.etcd.view().is_some_and(|view| !view.members.is_empty())
 }

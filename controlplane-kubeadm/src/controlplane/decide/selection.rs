@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use cluster_api::labels;
 
 use super::{
-    super::facts::{Facts, MachineFact},
+    super::facts::{Facts, InPlaceUpdate, MachineFact},
     members,
 };
 
@@ -39,17 +39,18 @@ fn age_order(machine: &MachineFact) -> (jiff::Timestamp, &str) {
 /// 4. all Machines
 ///
 /// Within the last two, Machines that never became a Node come first, then broken ones, because they block every later
-/// step.
+/// step. Of the other outdated ones, that with an interrupted update is first.
 fn eligible(facts: &Facts) -> Vec<&MachineFact> {
     let marked = |machine: &MachineFact| machine.has(labels::DELETE_MACHINE);
     let outdated = |machine: &MachineFact| !machine.is_up_to_date();
     let broken = |machine: &MachineFact| machine.failures().next().is_some();
     let failed = |machine: &MachineFact| members::failed_to_join(facts, machine);
-    let groups: [&dyn Fn(&MachineFact) -> bool; 8] = [
+    let groups: [&dyn Fn(&MachineFact) -> bool; 9] = [
         &|machine| marked(machine) && outdated(machine),
         &marked,
         &|machine| outdated(machine) && failed(machine),
         &|machine| outdated(machine) && broken(machine),
+        &|machine| machine.update() == Some(InPlaceUpdate::Interrupted),
         &outdated,
         &failed,
         &broken,

@@ -47,6 +47,7 @@ fn healthy(index: usize, age: i64) -> MachineFact {
         has_ready_etcd_pod: true,
         has_served: true,
         rollout_reasons: Vec::new(),
+        needs_replacement: false,
     };
     for type_ in machine::HEALTH {
         set(&mut machine, type_, true, "Running");
@@ -70,6 +71,7 @@ pub(in crate::controlplane) fn settled(count: usize) -> Facts {
         now: now(),
         replicas: count,
         max_surge: 1,
+        updates_in_place: false,
         local_kubelet_mode: true,
         etcd_target: super::super::facts::EtcdTarget::default(),
         initialized: true,
@@ -576,6 +578,7 @@ proptest! {
         let facts = facts_of(&states, replicas, max_surge, leader);
         match next(&facts).next {
             Ok(Step::StopApiServer { .. }) => prop_assert!(false, "these API servers have no delay"),
+            Ok(Step::UpdateOrDelete { .. }) => prop_assert!(false, "the feature gate is off"),
             Ok(Step::RemoveOrphanedMember { id, name }) => {
                 let index = index_of(id);
                 prop_assert!(facts.machines.iter().all(|machine| machine.node.as_deref() != Some(name.as_str())));

@@ -2,11 +2,12 @@
 //! rollout.
 
 use cluster_api::{
-    labels::{CLONED_FROM_GROUP_KIND, CLONED_FROM_NAME},
+    labels::{CLONED_FROM_GROUP_KIND, CLONED_FROM_NAME, DELETE_MACHINE, REMEDIATE_MACHINE},
     v1beta2::Machine,
 };
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 use kubeadm::api::spec::{
     ClusterConfiguration, Discovery, Format, ImagePullPolicy, InitConfiguration, JoinConfiguration, JoinControlPlane,
     KubeadmConfigSpec, NodeRegistration, Timeouts,
@@ -16,6 +17,7 @@ use serde_json::{Map, Value};
 
 use super::super::{
     desired_state::DesiredState,
+    facts::InPlaceUpdate,
     objects::{KubeadmCommand, LOCAL_MODE_GATE, kubeadm_config_spec},
 };
 
@@ -37,6 +39,38 @@ pub fn rollout_reasons(
     infrastructure: Option<&ObjectMeta>,
     now: Timestamp,
 ) -> Vec<String> {
+    let mut reasons = reasons_of_age(desired, machine, now);
+    if machine.spec.version != desired.version {
+        reasons.push(format!("Version {}, {} required", machine.spec.version, desired.version));
+    }
+    if config.is_some_and(|config| !config_matches(desired, &config.spec.0)) {
+        reasons.push("KubeadmConfig is not up-to-date".to_owned());
+    }
+    if let Some(kind) = infrastructure.and_then(|metadata| differing_template(desired, metadata, machine)) {
+        reasons.push(format!("{kind} is not up-to-date"));
+    }
+    if has_old_credentials(desired, config) {
+        reasons.push("Credentials are being rotated".to_owned());
+    }
+    if InPlaceUpdate::of(machine.annotations()) == Some(InPlaceUpdate::Interrupted) {
+        reasons.push("In-place update has yet to start".to_owned());
+    }
+    reasons
+}
+
+/// Whether a Machine is outdated in a way that only a new Machine cures, or a user has asked for a new one.
+pub fn needs_replacement(
+    desired: &DesiredState,
+    machine: &Machine,
+    config: Option<&KubeadmConfig>,
+    now: Timestamp,
+) -> bool {
+    [DELETE_MACHINE, REMEDIATE_MACHINE].iter().any(|annotation| machine.annotations().contains_key(*annotation))
+        || !reasons_of_age(desired, machine, now).is_empty()
+        || has_old_credentials(desired, config)
+}
+
+fn reasons_of_age(desired: &DesiredState, machine: &Machine, now: Timestamp) -> Vec<String> {
     let mut reasons = Vec::new();
     let expiry = machine.status.as_ref().and_then(|status| status.certificates_expiry_date.as_ref());
     if let (Some(days), Some(expiry)) = (desired.rollout_before_days, expiry)
@@ -52,19 +86,11 @@ pub fn rollout_reasons(
     {
         reasons.push("KubeadmControlPlane spec.rollout.after expired".to_owned());
     }
-    if machine.spec.version != desired.version {
-        reasons.push(format!("Version {}, {} required", machine.spec.version, desired.version));
-    }
-    if config.is_some_and(|config| !config_matches(desired, &config.spec.0)) {
-        reasons.push("KubeadmConfig is not up-to-date".to_owned());
-    }
-    if let Some(kind) = infrastructure.and_then(|metadata| differing_template(desired, metadata, machine)) {
-        reasons.push(format!("{kind} is not up-to-date"));
-    }
-    if config.and_then(boot_revision).zip(desired.credentials_revision).is_some_and(|(own, required)| own < required) {
-        reasons.push("Credentials are being rotated".to_owned());
-    }
     reasons
+}
+
+fn has_old_credentials(desired: &DesiredState, config: Option<&KubeadmConfig>) -> bool {
+    config.and_then(boot_revision).zip(desired.credentials_revision).is_some_and(|(own, required)| own < required)
 }
 
 /// Returns the kind of an infrastructure object that was cloned from another template. The content is not compared.
@@ -76,14 +102,27 @@ fn differing_template(desired: &DesiredState, metadata: &ObjectMeta, machine: &M
 }
 
 /// Whether a KubeadmConfig matches that of a Machine created now.
-fn config_matches(desired: &DesiredState, current: &KubeadmConfigSpec) -> bool {
-    let joining = kubeadm_config_spec(desired, KubeadmCommand::Join);
-    let as_join = if is_join(current) { with_control_plane(current.clone()) } else { init_as_join(current, &joining) };
-    if normalize(&as_join, &joining) == normalize(&joining, &joining) {
+pub fn config_matches(desired: &DesiredState, current: &KubeadmConfigSpec) -> bool {
+    let are_equal = |own: &KubeadmConfigSpec, required: &KubeadmConfigSpec| {
+        let (own, required) = (normalize(own, required), normalize(required, required));
+        own == required || to_comparable(&own) == to_comparable(&required)
+    };
+    if !is_join(current) && are_equal(current, &kubeadm_config_spec(desired, KubeadmCommand::Init)) {
         return true;
     }
-    let initializing = kubeadm_config_spec(desired, KubeadmCommand::Init);
-    !is_join(current) && normalize(current, &initializing) == normalize(&initializing, &initializing)
+    let joining = kubeadm_config_spec(desired, KubeadmCommand::Join);
+    are_equal(&as_join(current, &joining), &joining)
+}
+
+/// Returns a configuration and the desired one as those of a Machine that joins, equal in all that needs no rollout.
+pub fn comparable_configs(desired: &DesiredState, current: &KubeadmConfigSpec) -> (Value, Value) {
+    let joining = kubeadm_config_spec(desired, KubeadmCommand::Join);
+    let comparable = |config: &KubeadmConfigSpec| to_comparable(&normalize(config, &joining));
+    (comparable(&as_join(current, &joining)), comparable(&joining))
+}
+
+fn as_join(current: &KubeadmConfigSpec, joining: &KubeadmConfigSpec) -> KubeadmConfigSpec {
+    if is_join(current) { with_control_plane(current.clone()) } else { init_as_join(current, joining) }
 }
 
 /// Whether a KubeadmConfig belongs to a Machine that joins. Old releases did not set `controlPlane`.
@@ -122,7 +161,7 @@ fn init_as_join(current: &KubeadmConfigSpec, joining: &KubeadmConfigSpec) -> Kub
 
 /// Normalizes a configuration for comparison: equivalent values become equal, and fields that do not require a new
 /// Machine are taken from `reference`.
-fn normalize(config: &KubeadmConfigSpec, reference: &KubeadmConfigSpec) -> Value {
+fn normalize(config: &KubeadmConfigSpec, reference: &KubeadmConfigSpec) -> KubeadmConfigSpec {
     let mut config = config.clone();
     config.format.get_or_insert(Format::CloudConfig);
     let cluster = config.cluster_configuration.get_or_insert_with(ClusterConfiguration::default);
@@ -143,8 +182,12 @@ fn normalize(config: &KubeadmConfigSpec, reference: &KubeadmConfigSpec) -> Value
     default_node(&mut join.node_registration);
     ignore_health_check_timeout(&mut join.timeouts);
     join.discovery = None;
+    config
+}
+
+fn to_comparable(config: &KubeadmConfigSpec) -> Value {
     // Serialization cannot fail, because the specs were parsed from JSON.
-    remove_empty(serde_json::to_value(&config).unwrap_or_default())
+    remove_empty(serde_json::to_value(config).unwrap_or_default())
 }
 
 fn default_node(node: &mut Option<NodeRegistration>) {
@@ -163,7 +206,7 @@ const FALSE_BY_DEFAULT: [&str; 3] = ["readOnly", "append", "strict"];
 
 /// Removes empty lists and objects, which are equivalent to absent fields. The exception is `taints`: kubeadm adds its
 /// default taint if the list is absent, and none if it is empty.
-fn remove_empty(value: Value) -> Value {
+pub fn remove_empty(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
             let kept = fields.into_iter().map(|(name, value)| (name, remove_empty(value)));

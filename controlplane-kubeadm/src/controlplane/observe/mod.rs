@@ -9,7 +9,7 @@ mod workload;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_api::{
-    labels::{CERTIFICATES_EXPIRY, CLUSTER_NAME, CONTROL_PLANE},
+    labels::{CERTIFICATES_EXPIRY, CONTROL_PLANE},
     owner,
     v1beta2::{Cluster, Machine},
 };
@@ -51,7 +51,7 @@ pub struct Caches {
     pub clusters: Informer<Cluster>,
     /// Machines, indexed by [`BY_CLUSTER`].
     pub machines: Informer<Machine>,
-    /// KubeadmConfig objects.
+    /// KubeadmConfig objects. Those of control plane Machines are indexed by [`BY_CLUSTER`].
     pub configs: Informer<KubeadmConfig>,
     /// `EtcdRestore` objects, indexed by [`BY_CLUSTER`].
     pub restores: Informer<operations::EtcdRestore>,
@@ -119,7 +119,7 @@ impl ManagementState {
             || cluster.is_control_plane_initialized()
             || all.iter().any(|machine| machine.is_control_plane())
             // A restore from a backup may create Machines last, and does not restore status.
-            || caches.configs.all().iter().any(|config| belongs_to_control_plane(config, &key));
+            || !caches.configs.by_index(BY_CLUSTER, &key.to_string()).is_empty();
         let mut observed = Self {
             control_plane,
             desired,
@@ -309,6 +309,7 @@ impl ManagementState {
             now: self.now,
             replicas: usize::try_from(self.desired.replicas.unwrap_or(1)).unwrap_or(0),
             max_surge: self.desired.max_surge,
+            updates_in_place: false,
             local_kubelet_mode: self.desired.parsed_version().is_none_or(|version| version.is_at_least(1, 31)),
             etcd_target: etcd_target(&self.desired),
             initialized: state.initialized,
@@ -346,6 +347,12 @@ impl ManagementState {
             annotations: machine.annotations().clone(),
             conditions: machine.conditions().to_vec(),
             has_served: self.configs.get(&name).is_some_and(|config| has_expiry(config)),
+            needs_replacement: compare::needs_replacement(
+                &self.desired,
+                machine,
+                self.configs.get(&name).map(AsRef::as_ref),
+                self.now,
+            ),
             rollout_reasons: self.rollout_reasons.get(&name).cloned().unwrap_or_default(),
             name,
         }
@@ -357,14 +364,6 @@ pub fn control_plane_of_cluster(cluster: &Cluster) -> Option<ObjectKey> {
     let reference =
         cluster.spec.control_plane_ref.as_ref().filter(|reference| reference.kind == "KubeadmControlPlane")?;
     Some(ObjectKey::of(cluster).with_name(&reference.name))
-}
-
-/// Whether a KubeadmConfig was created for a control plane Machine of the cluster.
-fn belongs_to_control_plane(config: &KubeadmConfig, cluster: &ObjectKey) -> bool {
-    let labels = config.labels();
-    config.metadata.namespace.as_ref() == Some(&cluster.namespace)
-        && labels.get(CLUSTER_NAME) == Some(&cluster.name)
-        && labels.contains_key(CONTROL_PLANE)
 }
 
 fn shutdown(delay: Option<Duration>, node: Option<&Node>) -> Shutdown {

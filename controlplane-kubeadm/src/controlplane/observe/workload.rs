@@ -6,6 +6,7 @@ use cluster_api::{conditions, v1beta2::Machine};
 use jiff::Timestamp;
 use manager::{
     ObjectKey, ReconcileError,
+    rechecks::HOURLY,
     workload::{ConnectError, WorkloadClient},
 };
 
@@ -22,7 +23,7 @@ use crate::{
         names::{condition, machine, reason},
         v1beta2::KubeadmControlPlane,
     },
-    workload::{self, EtcdAccess, WorkloadState},
+    workload::{self, EtcdAccess, EtcdState, WorkloadState},
 };
 
 /// State of the workload cluster as read by this reconcile.
@@ -45,6 +46,14 @@ impl WorkloadInspection {
     /// Returns the client of the workload cluster, or an error if it is unreachable.
     pub fn client(&self) -> Result<&WorkloadClient, ReconcileError> {
         self.client.as_ref().ok_or_else(|| ReconcileError::transient("the workload cluster is unreachable"))
+    }
+
+    /// Whether the cluster or its etcd should have answered, and did not.
+    pub fn is_unreadable(&self, observed: &ManagementState) -> bool {
+        match &self.workload {
+            Ok(read) => read.nodes.is_err() || read.pods.is_err() || matches!(read.etcd, EtcdState::Unknown(_)),
+            Err(_) => self.initialized || may_be_initialized(&observed.machines),
+        }
     }
 
     /// Returns the Nodes of Machines that are not being deleted, through which etcd can be changed, best first.
@@ -82,7 +91,7 @@ impl ControlPlaneReconciler {
             return Ok(inspection);
         }
         self.retained.lock().entry(key.clone()).or_default().first_attempt.get_or_insert(observed.now);
-        match self.workload.connect(&cluster).await {
+        match self.workload.connect_within(HOURLY, &cluster).await {
             Ok(client) => inspection.client = Some(client),
             Err(ConnectError::Management(error)) => return Err(error),
             Err(ConnectError::Unreachable(error)) => inspection.workload = Err(error.to_string()),

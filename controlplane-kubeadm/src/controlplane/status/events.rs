@@ -38,8 +38,14 @@ manager::event_reasons! {
     FAILED_SCALE_DOWN = "FailedScaleDown";
     /// A further Machine cannot be created.
     FAILED_SCALE_UP = "FailedScaleUp";
+    /// The in-place update of a Machine cannot be started.
+    FAILED_START_IN_PLACE_UPDATE = "FailedStartInPlaceUpdate";
+    /// A Machine is replaced, because the runtime extension cannot update it in place.
+    IN_PLACE_UPDATE_NOT_POSSIBLE = "InPlaceUpdateNotPossible";
     /// The deletion of a Machine takes longer than usual.
     MACHINE_DELETION_DELAYED = "MachineDeletionDelayed";
+    /// A runtime extension begins to update the Machine in place.
+    SUCCESSFUL_START_IN_PLACE_UPDATE = "SuccessfulStartInPlaceUpdate";
     /// The control plane was deleted, but remains with its Machines until its Cluster and the workers are deleted.
     WAITING_FOR_WORKERS_DELETION = "WaitingForWorkersDeletion";
 }
@@ -66,8 +72,10 @@ pub fn collect(report: &ReconcileReport, error: Option<&ReconcileError>) -> Vec<
     let mut events = Vec::new();
     let is_in_use = report.deletion == Some(DeletionStep::WaitingForCluster);
     events.extend(is_in_use.then(|| warning("Delete", WAITING_FOR_WORKERS_DELETION, super::report::IN_USE)));
-    let is_rolling_out =
-        matches!(report.next, Some(Ok(Step::Create { rollout: true, .. } | Step::Delete { rollout: true, .. })));
+    let is_rolling_out = matches!(
+        report.next,
+        Some(Ok(Step::Create { rollout: true, .. } | Step::Delete { rollout: true, .. } | Step::UpdateOrDelete { .. }))
+    );
     let unmet = crate::controlplane::decide::upgrade::etcd_upgrade_warning(&report.facts).filter(|_| is_rolling_out);
     events.extend(unmet.map(|note| warning("Upgrade", ETCD_UPGRADE_REQUIRED, note)));
     let are_certificates_missing = report.certificates.status == Status::False && report.deletion.is_none();
@@ -110,6 +118,7 @@ fn from_error(report: &ReconcileReport, error: &ReconcileError) -> Option<Warnin
         _ if report.deletion.is_some() => ("Delete", FAILED_DELETE),
         Some(Ok(Step::Create { init: true, .. })) => ("Create", FAILED_INITIALIZATION),
         Some(Ok(Step::Create { .. })) => ("ScaleUp", FAILED_SCALE_UP),
+        Some(Ok(Step::UpdateOrDelete { .. })) => ("Update", FAILED_START_IN_PLACE_UPDATE),
         Some(Ok(
             Step::Delete { .. }
             | Step::Remediate { .. }
@@ -130,6 +139,7 @@ fn from_wait(facts: &Facts, wait: &Wait) -> Option<WarningEvent> {
             wait.condition_message().map(|(_, why)| warning("ScaleDown", FAILED_SCALE_DOWN, why))
         }
         Wait::Terminating
+        | Wait::Updating
         | Wait::Draining(_)
         | Wait::Leaving(_)
         | Wait::OtherHook(_)
@@ -174,6 +184,7 @@ mod tests {
             health: Vec::new(),
             initialized: true,
             members_match: true,
+            is_unreadable: false,
             blocked: PreflightCheckResults::default(),
             owner_remediated: BTreeMap::new(),
             deletion: None,

@@ -18,7 +18,7 @@ use crate::{
     },
     controlplane::{
         decide::{Decision, PreflightCheckResults, Step, Wait, delete::DeletionStep},
-        facts::{Facts, RemediationData},
+        facts::{Facts, InPlaceUpdate, RemediationData},
         health::{self, InspectionFailure, aggregate::join_names},
         observe::{ClusterReadiness, ManagementState, WorkloadInspection},
         status,
@@ -50,6 +50,8 @@ pub struct ReconcileReport {
     pub restoring: Option<ConditionUpdate>,
     /// The condition `CertificatesExpiring`, if it is true.
     pub expiring: Option<ConditionUpdate>,
+    /// Whether the workload cluster or its etcd should have answered, and did not.
+    pub is_unreadable: bool,
     /// Why the reconcile ended early.
     pub failure: Option<String>,
 }
@@ -79,6 +81,7 @@ impl ReconcileReport {
             add_ons: None,
             restoring: kept(condition::RESTORING),
             expiring: kept(condition::EXPIRING),
+            is_unreadable: false,
             failure: None,
         }
     }
@@ -96,13 +99,18 @@ impl ReconcileReport {
             let Some(machine) = observed.machine(&fact.name) else { continue };
             let kubelet = machine.status.as_ref().and_then(|status| status.node_info.as_ref());
             let kubelet = kubelet.map(|info| info.kubelet_version.as_str());
-            let mut updates = vec![status::up_to_date(&fact.rollout_reasons, &machine.spec.version, kubelet)];
+            let mut updates = vec![if fact.update() == Some(InPlaceUpdate::Running) {
+                ConditionUpdate::new(machine::UP_TO_DATE, false, "Updating", "* In-place update in progress")
+            } else {
+                status::up_to_date(&fact.rollout_reasons, &machine.spec.version, kubelet)
+            }];
             updates.extend(inspection.health.machines.get(&fact.name).cloned().unwrap_or_default());
             let generation = machine.metadata.generation;
             fact.conditions = merge_conditions(machine.conditions(), updates, &[], generation, observed.now);
         }
         self.health.clone_from(&inspection.health.control_plane);
         self.initialized = inspection.initialized;
+        self.is_unreadable = inspection.is_unreadable(observed);
         self.members_match = inspection.members_match;
     }
 

@@ -30,6 +30,7 @@ fn machine_fact(name: &str, holds: bool) -> MachineFact {
         has_ready_etcd_pod: holds,
         has_served: holds,
         rollout_reasons: Vec::new(),
+        needs_replacement: false,
     }
 }
 
@@ -47,6 +48,7 @@ fn facts(healthy: &[bool]) -> Facts {
         now: now(),
         replicas: machines.len(),
         max_surge: 1,
+        updates_in_place: false,
         local_kubelet_mode: true,
         etcd_target: crate::controlplane::facts::EtcdTarget::default(),
         initialized: true,

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use world::{CLUSTERS, CONFIGS, CONTROL_PLANES, INFRASTRUCTURE, KEPT, MACHINES, SECRETS, TEMPLATES, World};
 
 #[tokio::test(start_paused = true)]
-async fn restores_owner_references_within_two_minutes() {
+async fn restores_owner_references_within_an_hour_or_after_a_pause() {
     let mut world = World::new();
     world.start();
     // Until then every object is created, and cached by the provider.
@@ -31,7 +31,7 @@ async fn restores_owner_references_within_two_minutes() {
     for (kind, name, _) in &objects {
         world.patch(kind, name, "", json!({"metadata": {"ownerReferences": null}}));
     }
-    sleep(Duration::from_secs(120)).await;
+    sleep(Duration::from_secs(3600)).await;
     assert_eq!(owners(), before);
     for ((kind, name, _), owner) in objects.iter().zip(&before) {
         let mut outdated = owner.clone();
@@ -39,7 +39,10 @@ async fn restores_owner_references_within_two_minutes() {
         world.patch(kind, name, "", json!({"metadata": {"ownerReferences": [outdated]}}));
     }
     assert_ne!(owners(), before);
-    sleep(Duration::from_secs(120)).await;
+    for is_paused in [true, false] {
+        world.patch(CLUSTERS, "c", "", json!({"spec": {"paused": is_paused}}));
+        sleep(Duration::from_secs(5)).await;
+    }
     assert_eq!(owners(), before);
 }
 

@@ -69,13 +69,26 @@ pub async fn scale(client: Client, shape: Shape, workers: u32) -> Result<()> {
 
 /// Upgrades the machines of a role with a new machine template.
 pub async fn upgrade(client: Client, shape: Shape, role: Role, version: String) -> Result<()> {
+    upgrade_with(client, shape, role, version, None).await
+}
+
+/// [`upgrade`] with a change of the control plane's `kubeadmConfigSpec` in the same step.
+pub async fn upgrade_with(
+    client: Client,
+    shape: Shape,
+    role: Role,
+    version: String,
+    config: Option<Value>,
+) -> Result<()> {
     let template = Plan::template_of(&shape, role, &version)?;
     let reference = json!({"name": template["metadata"]["name"]});
     create_one(&client, &shape.namespace, template).await.context("the template of the new version")?;
     let (kind, name, spec) = match role {
         Role::ControlPlane => {
             let machine = json!({"spec": {"infrastructureRef": reference}});
-            (CONTROL_PLANE, format!("{}-kcp", shape.name), json!({"version": version, "machineTemplate": machine}))
+            let config = config.unwrap_or_else(|| json!({}));
+            let spec = json!({"version": version, "machineTemplate": machine, "kubeadmConfigSpec": config});
+            (CONTROL_PLANE, format!("{}-kcp", shape.name), spec)
         }
         Role::Worker => {
             let machine = json!({"version": version, "infrastructureRef": reference});

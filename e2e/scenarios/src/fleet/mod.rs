@@ -6,8 +6,8 @@
 //! same Go module as core and run with their own manifests and default flags, except that `KubeadmBootstrapFormatIgnition`
 //! is enabled.
 //!
-//! The published manifests are used without a ClusterClass and with three changes: replica counts, a control plane pool
-//! large enough for an upgrade, and no `controlPlaneHA`, because a compute cluster supports only twenty rules. The
+//! The published manifests are used without a ClusterClass and with these changes: replica counts, pools of the needed
+//! size, the key algorithm of the templates, and no `controlPlaneHA`, because a compute cluster supports only twenty rules. The
 //! simulated site has enough capacity, and its tasks take a tenth of their usual time.
 //!
 //! CPU time and memory come from `/proc`, requests of the managers from the audit log, and all others from the API
@@ -45,7 +45,7 @@ use plan::Plan;
 use record::Run;
 
 pub use self::{
-    actions::upgrade,
+    actions::{upgrade, upgrade_with},
     plan::{add_capacity, add_image, patch_after},
     state::{Role, is_available},
     statistics::Spread,

@@ -1,11 +1,14 @@
 //! The clusters of a fleet, and the resources that the site needs for them.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use xtask::fleet;
 
 use super::state::Role;
-use crate::{cluster::Shape, network::Network};
+use crate::{
+    cluster::{LAST_LARGE_INDEX, Shape},
+    network::Network,
+};
 
 /// Number of machines of the published size that fit on a host of the default site.
 const MACHINES_PER_HOST: usize = 100;
@@ -36,6 +39,8 @@ impl Plan {
     /// Returns a fleet of this number of clusters.
     pub fn new(clusters: u16, shape: fleet::Shape, version: &str, network: Network) -> Result<Self> {
         let (control_plane, workers) = (shape.control_plane(), shape.workers());
+        let limit = if workers > 2 { LAST_LARGE_INDEX + 1 } else { u16::MAX };
+        ensure!(clusters <= limit, "--clusters: the site has addresses for {limit} clusters of this shape");
         let shape = |index: u16| {
             // With equal lengths, no name is a prefix of another.
             let name = format!("fleet-{index:04}");
@@ -73,9 +78,18 @@ impl Plan {
             match object["kind"].as_str() {
                 // A compute cluster supports only twenty rules.
                 Some("DCSCluster") => object["spec"]["controlPlaneHA"] = json!({"enabled": false}),
+                // The templates of a release have this algorithm. Without one, both projects spend most of their time on RSA keys.
+                Some("KubeadmControlPlane") => {
+                    object["spec"]["kubeadmConfigSpec"]["clusterConfiguration"]["encryptionAlgorithm"] =
+                        json!("ECDSA-P256");
+                }
                 Some("DCSIpHostnamePool") if object["metadata"]["name"] == format!("{}-cp-pool", shape.name) => {
                     let pool = object["spec"]["pool"].as_array_mut().context("a pool has no entries")?;
                     pool.truncate(entries(shape));
+                }
+                // The published pool has three entries, and scaling adds a worker.
+                Some("DCSIpHostnamePool") if shape.workers > 2 => {
+                    shape.fill_pool(object, u16::try_from(shape.workers + 1)?)?;
                 }
                 _ => {}
             }

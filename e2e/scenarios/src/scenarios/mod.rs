@@ -5,11 +5,14 @@ mod clusterctl;
 mod crashes;
 mod default_template;
 mod doctor;
+mod external;
 mod flavors;
 mod gitops;
 pub mod idle;
+mod in_place;
 mod ipam;
 mod lifecycle;
+mod machine_pool;
 mod manual;
 pub mod mirror;
 mod mistakes;
@@ -25,6 +28,7 @@ mod rotation;
 mod self_hosted;
 pub mod steps;
 mod takeover;
+mod traces;
 mod upgrade;
 mod user;
 mod virtual_address;
@@ -141,6 +145,14 @@ enum Run {
     Rotation,
     /// Upgrade a cluster with persistent disks to the next minor version.
     Upgrade,
+    /// Trace the creation of a cluster of the newest Kubernetes, and update it in place.
+    InPlace,
+    /// The workers belong to a `MachinePool`.
+    MachinePool,
+    /// etcd runs outside of the cluster.
+    ExternalEtcd,
+    /// The key of the cluster's authority is kept outside.
+    ExternalAuthority,
     /// Run the commands of the manual.
     Manual,
     /// The first cluster manages itself and the second one with the images of a release.
@@ -176,6 +188,11 @@ const SCENARIOS: &[Scenario] = &[
         name: "clusterctl moves a cluster while a volume is passed on",
         clusters: &[(12, 3, 0, BootFormat::Ignition)],
         run: Run::MoveDuringHandover,
+    },
+    Scenario {
+        name: "the newest Kubernetes is traced, and updated in place",
+        clusters: &[(39, 3, 0, BootFormat::Ignition)],
+        run: Run::InPlace,
     },
     Scenario {
         name: "a worker that hangs is restarted, and replaced if that does not help",
@@ -241,6 +258,21 @@ const SCENARIOS: &[Scenario] = &[
         name: "a cluster of the published provider is taken over",
         clusters: &[(13, 1, 1, BootFormat::Ignition)],
         run: Run::Takeover,
+    },
+    Scenario {
+        name: "workers of a MachinePool join",
+        clusters: &[(40, 1, 2, BootFormat::Ignition)],
+        run: Run::MachinePool,
+    },
+    Scenario {
+        name: "an external etcd keeps the data of a replaced control plane",
+        clusters: &[(41, 1, 0, BootFormat::Ignition)],
+        run: Run::ExternalEtcd,
+    },
+    Scenario {
+        name: "an external authority keeps its key",
+        clusters: &[(42, 1, 0, BootFormat::Ignition)],
+        run: Run::ExternalAuthority,
     },
     Scenario {
         name: "a wrong version is reported and corrected",
@@ -421,7 +453,7 @@ async fn start(
     let shapes = balanced.flat_map(|scenario| scenario.shapes(&version, network));
     let balancers = shapes.map(|shape| shape.balancer()).chain([manual::balancer(network)]).collect();
     let mut inventory = site::default_inventory(&inputs.binaries).await?;
-    for other in [fleet::patch_after(&version)?, upgrade::previous_version()?, version, released::IMAGE.to_owned()] {
+    for other in [fleet::patch_after(&version)?, upgrade::next_version()?, version, released::IMAGE.to_owned()] {
         fleet::add_image(&mut inventory, &other)?;
     }
     placement::add_compute_clusters(&mut inventory)?;
@@ -440,8 +472,10 @@ impl Scenario {
             Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum | Run::EtcdRotation => {
                 guests == Guests::Memory
             }
-            Run::AbortedRotation => guests == Guests::Memory,
-            Run::Rollout { .. } | Run::Rotation => guests == Guests::Sandbox,
+            Run::AbortedRotation | Run::InPlace | Run::MachinePool => guests == Guests::Memory,
+            Run::Rollout { .. } | Run::Rotation | Run::ExternalEtcd | Run::ExternalAuthority => {
+                guests == Guests::Sandbox
+            }
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             Run::Recovery | Run::RecoveryObstacles | Run::LostManagement | Run::RestoreOnNodeImage => {
                 guests == Guests::Sandbox
@@ -460,7 +494,7 @@ impl Scenario {
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
-            Run::Upgrade => &[Need::PreviousKubernetes],
+            Run::Upgrade => &[Need::NextKubernetes],
             Run::NodeImage | Run::PublishedOnNodeImage => &[Need::NodeImage],
             Run::RestoreOnNodeImage => &[Need::Backup, Need::NodeImage],
             Run::PlainImage => &[Need::PlainImage],
@@ -549,6 +583,10 @@ impl Scenario {
             Run::AbortedRotation => rotation::moved_and_aborted(environment, &shapes[0], progress).await?,
             Run::Rotation => rotation::of_everything(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
+            Run::InPlace => in_place::run(environment, &shapes[0], progress).await?,
+            Run::MachinePool => machine_pool::run(environment, &shapes[0], progress).await?,
+            Run::ExternalEtcd => external::etcd(environment, &shapes[0], progress).await?,
+            Run::ExternalAuthority => external::certificate_authority(environment, &shapes[0], progress).await?,
             Run::Released => released::run(environment, &shapes[0], progress).await?,
             Run::Manual => manual::run(environment, progress).await?,
             Run::SelfHosted => self_hosted::run(environment, shapes, progress).await?,

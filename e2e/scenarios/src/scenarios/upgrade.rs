@@ -1,4 +1,4 @@
-//! A cluster with persistent disks is upgraded to the next minor version of Kubernetes, as `docs/clusters.md` describes it.
+//! A cluster with persistent disks is upgraded to the next minor versions of Kubernetes and etcd, as `docs/clusters.md` describes it.
 
 use std::time::{Duration, Instant};
 
@@ -27,22 +27,21 @@ const KEPT: &str = "kept";
 const WRITE: &str = "mountpoint /var/cpaas && hostname >/var/cpaas/owner";
 const COMPARE: &str = "mountpoint /var/cpaas && hostname | diff - /var/cpaas/owner";
 
-/// Returns the Kubernetes version before the upgrade.
-pub fn previous_version() -> Result<String> {
-    toolchain::version_of("kubernetes-previous")
+/// Returns the newest Kubernetes version.
+pub fn next_version() -> Result<String> {
+    toolchain::version_of("kubernetes-next")
+}
+
+/// Returns the version of the etcd that comes with it.
+fn etcd_version() -> Result<String> {
+    Ok(toolchain::etcd::NEXT.version()?.trim_start_matches('v').to_owned())
 }
 
 /// Creates, upgrades and deletes clusters.
 pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     for shape in shapes {
-        let old = Shape { version: previous_version()?, ..shape.clone() };
-        let mut objects = clusterctl::with_persistent_disks(&old)?;
-        for object in &mut objects {
-            if let Some(name) = object.pointer_mut("/spec/template/spec/vmTemplateName") {
-                *name = json!(format!("basalt-node-{}", old.version));
-            }
-        }
-        steps::apply_as_user(environment, &objects).await?;
+        let (old, shape) = (shape, &Shape { version: next_version()?, ..shape.clone() });
+        steps::apply_as_user(environment, &clusterctl::with_persistent_disks(old)?).await?;
         steps::available_within(environment, shape, TIMEOUT, progress).await?;
         workload::check(environment, shape, progress).await?;
         let kubeconfig = steps::kubeconfig(environment, shape).await?;
@@ -62,6 +61,10 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
         let versions = ["get", "nodes", "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}"];
         let versions = workload::kubectl(environment, &kubeconfig, &versions, None).await?;
         ensure!(versions.split(' ').all(|version| version == shape.version), "the nodes have the versions {versions}");
+        let pod = format!("etcd-{}-cp-1", shape.name);
+        let etcd = ["exec", "--namespace=kube-system", &pod, "--", "etcd", "--version"];
+        let etcd = workload::kubectl(environment, &kubeconfig, &etcd, None).await?;
+        ensure!(etcd.contains(&etcd_version()?), "the control plane runs {etcd}");
         run_in_machines(environment, shape, COMPARE).await?;
         let after = clusterctl::persistent_volumes(environment, shape).await?;
         ensure!(volumes.keys().eq(after.keys()), "the volumes {volumes:?} became {after:?}");
@@ -75,7 +78,8 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
 async fn upgrade(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let stage = progress.stage(format!("control plane of {} to {}", shape.name, shape.version));
     let client = environment.management.client.clone();
-    fleet::upgrade(client, shape.clone(), Role::ControlPlane, shape.version.clone()).await?;
+    let etcd = json!({"clusterConfiguration": {"etcd": {"local": {"imageTag": format!("{}-0", etcd_version()?)}}}});
+    fleet::upgrade_with(client, shape.clone(), Role::ControlPlane, shape.version.clone(), Some(etcd)).await?;
     let object = [format!("--namespace={}", shape.namespace), format!("kubeadmcontrolplane/{}-kcp", shape.name)];
     wait::until(TIMEOUT, async || {
         environment.check_processes()?;

@@ -34,8 +34,6 @@ pub(super) const SCENARIO: Scenario = Scenario {
 /// Time limit for each step: longer than the maximum backoff and the slowest machine together.
 const TIMEOUT: Duration = Duration::from_secs(50 * 60);
 const TOKEN_TTL: Duration = Duration::from_secs(15 * 60);
-/// Time in which lost owner references are restored. Shorter than the resync period.
-const OWNER_TIMEOUT: Duration = Duration::from_secs(100);
 /// Creation time of the slowest machine. Longer than the life of a token.
 const SLOW_MACHINE: Duration = Duration::from_secs(25 * 60);
 
@@ -65,7 +63,7 @@ async fn run(world: World) -> Result<(), Violation> {
         })
         .await?;
     checks::check_idle(&world).await?;
-    check_owners_are_restored(&world).await?;
+    check_owners_are_restored(&world, &random).await?;
     world.user.delete(CLUSTER, "c");
     let kinds = [CLUSTER, MACHINE, KUBEADM_CONFIG, SIM_CLUSTER, SIM_MACHINE, SECRET, CONFIG_MAP];
     world.wait_until("I10", TIMEOUT, || checks::check_deleted(&world.user, &kinds)).await
@@ -129,7 +127,7 @@ async fn interfere(world: &World, random: &SeededRandom, machines: &[String]) {
 }
 
 /// Removes the owner references of all bootstrap data, and waits until they are restored. Secrets are not watched.
-async fn check_owners_are_restored(world: &World) -> Result<(), Violation> {
+async fn check_owners_are_restored(world: &World, random: &SeededRandom) -> Result<(), Violation> {
     let bootstrap_data = || {
         let configs = world.user.list(KUBEADM_CONFIG);
         let secrets = configs.iter().filter_map(|config| world.user.get(SECRET, text(config, "/metadata/name")));
@@ -140,15 +138,14 @@ async fn check_owners_are_restored(world: &World) -> Result<(), Violation> {
         world.user.merge(SECRET, text(&secret, "/metadata/name"), patch);
     }
     world.faults.set_suspended(true);
-    let restored = world
-        .wait_until("owners return", OWNER_TIMEOUT, || {
-            let is_orphan = |secret: &&Arc<Value>| items(secret, "/metadata/ownerReferences").next().is_none();
-            match bootstrap_data().iter().find(is_orphan) {
-                Some(secret) => Err(format!("Secret {} has no owner", text(secret, "/metadata/name"))),
-                None => Ok(()),
-            }
-        })
-        .await;
+    let restored = checks::check_owners_return(world, random, || {
+        let is_orphan = |secret: &&Arc<Value>| items(secret, "/metadata/ownerReferences").next().is_none();
+        match bootstrap_data().iter().find(is_orphan) {
+            Some(secret) => Err(format!("Secret {} has no owner", text(secret, "/metadata/name"))),
+            None => Ok(()),
+        }
+    })
+    .await;
     world.faults.set_suspended(false);
     restored
 }

@@ -1,6 +1,7 @@
 //! Invariants of all scenarios.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -8,12 +9,14 @@ use std::{
     time::Duration,
 };
 
+use manager::rechecks::HOURLY;
 use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::{
     journal::{Entry, Violation},
     kinds::SECRET,
+    random::SeededRandom,
     store::{Kind, Store, at, is_deleting, items, secret_value, text},
     world::World,
 };
@@ -26,6 +29,8 @@ mod tests;
 const SETTLE_TIME: Duration = Duration::from_secs(240);
 /// Time in which no provider may write. Longer than all resync periods.
 const IDLE_TIME: Duration = Duration::from_secs(700);
+/// Number of resyncs in that time, at each of which a provider may read a Secret.
+const IDLE_READS: usize = 3;
 
 /// Checks after each change the conditions of objects of these kinds (I8), and that they contain no secrets (I9).
 pub fn add_object_checks(world: &World, kinds: &'static [Kind]) {
@@ -90,7 +95,7 @@ fn check_secrets(name: &str, object: &Value, secrets: &[String]) -> Result<(), V
     Ok(())
 }
 
-/// I7: providers write nothing but their Lease when a cluster is in its desired state and no fault occurs.
+/// I7: providers write nothing but their Lease, and poll no Secret, when a cluster is in its desired state and no fault occurs.
 pub async fn check_idle(world: &World) -> Result<(), Violation> {
     world.faults.set_suspended(true);
     sleep(SETTLE_TIME).await;
@@ -98,10 +103,33 @@ pub async fn check_idle(world: &World) -> Result<(), Violation> {
     sleep(IDLE_TIME).await;
     world.faults.set_suspended(false);
     let entries = world.journal.entries();
-    match entries[before..].iter().find(|entry| is_write(entry)) {
-        None => Ok(()),
-        Some(entry) => Err(Violation::new("I7", format!("needless write: {entry}"))),
+    if let Some(entry) = entries[before..].iter().find(|entry| is_write(entry)) {
+        return Err(Violation::new("I7", format!("needless write: {entry}")));
     }
+    let mut reads = BTreeMap::new();
+    let is_polled = |entry: &&Entry| entry.action.starts_with("get ") && entry.action.contains("secrets/");
+    for entry in entries[before..].iter().filter(is_polled) {
+        let count: &mut usize = reads.entry((&entry.actor, &entry.action)).or_default();
+        *count += 1;
+        if *count > IDLE_READS {
+            return Err(Violation::new("I7", format!("needless read: {entry}")));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that lost owner references return: at once when the Cluster is unpaused, and otherwise within an hour. Only some
+/// worlds wait for that.
+pub async fn check_owners_return(
+    world: &World,
+    random: &SeededRandom,
+    have_returned: impl Fn() -> Result<(), String>,
+) -> Result<(), Violation> {
+    if random.one_in(8) {
+        return world.wait_until("owners return", HOURLY, have_returned).await;
+    }
+    world.pause(Duration::from_secs(30)).await;
+    world.wait_until("owners return", Duration::from_secs(60), have_returned).await
 }
 
 /// Start of all calls that only read, of API servers, etcd and the machine service.

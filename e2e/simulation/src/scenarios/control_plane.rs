@@ -272,8 +272,7 @@ async fn remediate(world: &World, machine: &str, replicas: u64) -> Result<(), Vi
     Ok(())
 }
 
-/// Removes owner references or sets an old API version, as a restored backup can have them. They are correct again
-/// within two minutes.
+/// Removes owner references or sets an old API version, as a restored backup can have them.
 async fn lose_owners(world: &World, random: &SeededRandom) -> Result<(), Violation> {
     world.faults.set_suspended(true);
     // A killed instance restarts in this time.
@@ -298,16 +297,15 @@ async fn lose_owners(world: &World, random: &SeededRandom) -> Result<(), Violati
         }
         world.user.merge(*kind, text(object, "/metadata/name"), json!({"metadata": {"ownerReferences": owners}}));
     }
-    let restored = world
-        .wait_until("owners return", Duration::from_secs(120), || {
-            owned.iter().try_for_each(|(kind, object)| {
-                let name = text(object, "/metadata/name");
-                let owners = world.user.get(*kind, name).map(|found| found["metadata"]["ownerReferences"].clone());
-                let is_restored = owners.as_ref() == Some(&object["metadata"]["ownerReferences"]);
-                if is_restored { Ok(()) } else { Err(format!("{} {name} has the owners {owners:?}", kind.kind)) }
-            })
+    let restored = common::check_owners_return(world, random, || {
+        owned.iter().try_for_each(|(kind, object)| {
+            let name = text(object, "/metadata/name");
+            let owners = world.user.get(*kind, name).map(|found| found["metadata"]["ownerReferences"].clone());
+            let is_restored = owners.as_ref() == Some(&object["metadata"]["ownerReferences"]);
+            if is_restored { Ok(()) } else { Err(format!("{} {name} has the owners {owners:?}", kind.kind)) }
         })
-        .await;
+    })
+    .await;
     world.faults.set_suspended(false);
     restored
 }

@@ -190,3 +190,41 @@ fn keeps_the_hook_of_a_deleted_machine_that_may_join_a_single_voter() {
     facts.machines[1].created = now() - 11.minutes();
     assert_eq!(next(&facts).next, Ok(Step::RemovePreTerminateHook { machine: "m2".to_owned(), removal: None }));
 }
+
+/// Three outdated Machines, which an extension may update.
+fn updatable() -> Facts {
+    let mut facts = Facts { max_surge: 0, updates_in_place: true, ..settled(3) };
+    facts.machines.iter_mut().for_each(|machine| machine.rollout_reasons.push("Version".to_owned()));
+    facts
+}
+
+#[rstest]
+#[case::outdated(|_: &mut Facts| (), true)]
+#[case::without_the_gate(|facts: &mut Facts| facts.updates_in_place = false, false)]
+#[case::old_or_marked(|facts: &mut Facts| facts.machines[0].needs_replacement = true, false)]
+#[case::unhealthy(|facts: &mut Facts| set(&mut facts.machines[0], machine::SCHEDULER, false, "Failed"), false)]
+#[case::one_too_many(|facts: &mut Facts| {
+    facts.replicas = 2;
+    facts.machines[1..].iter_mut().for_each(|machine| machine.rollout_reasons.clear());
+}, false)]
+fn updates_a_healthy_machine_in_place_of_its_deletion(#[case] change: fn(&mut Facts), #[case] is_updated: bool) {
+    let mut facts = updatable();
+    change(&mut facts);
+    match next(&facts).next {
+        Ok(Step::UpdateOrDelete { machine, .. }) if is_updated => assert_eq!(machine, "m1"),
+        Ok(Step::Delete { machine, .. }) if !is_updated => assert_eq!(machine, "m1"),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn completes_one_update_before_any_other_change() {
+    use cluster_api::labels::{PENDING_HOOKS, UPDATE_IN_PROGRESS};
+    let mut facts = updatable();
+    facts.machines[2].annotations.insert(UPDATE_IN_PROGRESS.to_owned(), String::new());
+    assert_eq!(next(&facts).next, Ok(Step::UpdateOrDelete { machine: "m3".to_owned(), leadership_transfer: None }));
+    facts.machines[2].annotations.insert(PENDING_HOOKS.to_owned(), "Other,UpdateMachine".to_owned());
+    for (replicas, updates_in_place) in [(3, true), (3, false), (5, true)] {
+        assert_eq!(next(&Facts { replicas, updates_in_place, ..facts.clone() }).next, Err(Wait::Updating));
+    }
+}

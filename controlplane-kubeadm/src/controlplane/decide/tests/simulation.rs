@@ -254,6 +254,7 @@ impl World {
         let next = decision.next;
         match &next {
             Ok(Step::StopApiServer { .. }) => panic!("these API servers have no delay"),
+            Ok(Step::UpdateOrDelete { .. }) => panic!("the feature gate is off"),
             Ok(Step::Create { init, .. }) => {
                 assert_eq!(*init, self.hosts.is_empty());
                 assert!(self.members.iter().all(|member| !member.learner), "two join at once");

@@ -142,7 +142,7 @@ fn desired_from_v1beta1(spec: &Value) -> DesiredState {
         "spec": {"kubeadmConfigSpec": spec},
     });
     let control_plane =
-        crate::api::conversion::convert(control_plane, "controlplane.cluster.x-k8s.io/v1beta2", &|_, _| None).unwrap();
+        crate::api::conversion::convert(control_plane, "controlplane.cluster.x-k8s.io/v1beta2", None).unwrap();
     let config = control_plane["spec"].get("kubeadmConfigSpec").cloned().unwrap_or_else(|| json!({}));
     DesiredState { config: serde_json::from_value(config).unwrap(), ..sample_desired_state() }
 }

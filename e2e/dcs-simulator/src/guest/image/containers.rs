@@ -1,6 +1,6 @@
 //! Container images with the programs of the toolchain.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result};
 use oci_image::Layer;
@@ -26,10 +26,16 @@ pub fn create(store: &Path, root: &Path, bin: &Path, kubernetes: &[(String, &Pat
         }
         store.add("kube-proxy", Some(version), &[], kube_proxy(root, bin)?)?;
     }
-    let etcd = Layer::with_accounts()
-        .file("usr/local/bin/etcd", bin.join("etcd"))
-        .file("usr/local/bin/etcdctl", bin.join("etcdctl"));
-    store.add("etcd", None, &[], etcd)?;
+    let etcd = |server: &Path| {
+        Layer::with_accounts().file("usr/local/bin/etcd", server).file("usr/local/bin/etcdctl", bin.join("etcdctl"))
+    };
+    // The registry takes the first image that has a tag.
+    for server in kubernetes.iter().skip(1).map(|(_, bin)| bin.join("etcd")).filter(|server| server.exists()) {
+        let printed = super::output(Command::new(&server).arg("--version"))?;
+        let version = printed.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+        store.add("etcd", Some(version.context("etcd does not print its version")?), &[], etcd(&server))?;
+    }
+    store.add("etcd", None, &[], etcd(&bin.join("etcd")))?;
     store.add("coredns", None, &["/coredns"], Layer::with_accounts().file("coredns", bin.join("coredns")))?;
     // With -P, catatonit does the same as the pause program.
     store.add(

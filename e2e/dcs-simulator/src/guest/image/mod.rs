@@ -56,9 +56,10 @@ pub struct BuildArgs {
     /// Directory with the programs for the image, such as kubelet, containerd and etcd
     #[arg(long, value_name = "DIR")]
     pub toolchain_bin: PathBuf,
-    /// Directory with the programs of another Kubernetes version, for VM templates whose name ends with it
-    #[arg(long, value_name = "DIR")]
-    pub previous_kubernetes: Option<PathBuf>,
+    /// Directory with the programs of another Kubernetes version, for VM templates whose name ends with it. If it
+    /// contains etcd, the registry has that under its own version
+    #[arg(long, alias = "previous-kubernetes", value_name = "DIR")]
+    pub other_kubernetes: Option<PathBuf>,
     /// Directory for built images, as for `serve --image-dir`
     #[arg(long, value_name = "DIR")]
     pub cache: PathBuf,
@@ -139,7 +140,7 @@ pub fn build(args: &BuildArgs) -> Result<PathBuf> {
         with_progress("root file system", || root::create(&base, &root, args))?;
         let version = kubernetes_version(&args.toolchain_bin)?;
         let mut kubernetes = vec![(version.clone(), args.toolchain_bin.as_path())];
-        if let Some(bin) = &args.previous_kubernetes {
+        if let Some(bin) = &args.other_kubernetes {
             let version = kubernetes_version(bin)?;
             root::install_programs(bin, "kube", &staging.join("kubernetes").join(&version))?;
             kubernetes.push((version, bin));
@@ -204,8 +205,10 @@ fn key(args: &BuildArgs) -> Result<String> {
     context.update(containers::scripts().as_bytes());
     let mut buffer = vec![0; 1 << 20];
     let kubernetes = BINARIES.iter().filter(|name| name.starts_with("kube"));
-    let previous = args.previous_kubernetes.iter().flat_map(|bin| kubernetes.clone().map(move |name| (bin, name)));
-    for (bin, name) in BINARIES.iter().map(|name| (&args.toolchain_bin, name)).chain(previous) {
+    let others = args.other_kubernetes.iter().flat_map(|bin| {
+        kubernetes.clone().chain(bin.join("etcd").exists().then_some(&"etcd")).map(move |name| (bin, name))
+    });
+    for (bin, name) in BINARIES.iter().map(|name| (&args.toolchain_bin, name)).chain(others) {
         let path = bin.join(name);
         let mut file = fs::File::open(&path).with_context(|| format!("the toolchain has no {}", path.display()))?;
         context.update(name.as_bytes());

@@ -198,9 +198,9 @@ impl Site {
 
     /// Deletes a running VM. Returns whether there is one.
     pub fn lose_vm(&self) -> bool {
-        let is_stopped = self.stop_vm();
-        self.state.lock().vms.retain(|_, vm| !is_stopped || vm.state() != PowerState::Stopped);
-        is_stopped
+        let running =
+            self.state.lock().vms.values().find(|vm| vm.state() == PowerState::Running).map(|vm| vm.urn.clone());
+        running.inspect(|urn| self.remove_vm(urn)).is_some()
     }
 
     /// Deletes a volume. Returns whether there is one.

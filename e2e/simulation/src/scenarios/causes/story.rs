@@ -54,7 +54,9 @@ impl<'a> Story<'a> {
     }
 
     pub(super) fn address_of(&self, machine: &str) -> String {
-        text(&self.get(DCS_MACHINE, machine), "/status/networkConfig/ip").to_owned()
+        let machine = self.get(DCS_MACHINE, machine);
+        let record = machine["metadata"]["annotations"][dcs_controller::records::machine::ANNOTATION].as_str();
+        text(&serde_json::from_str(record.unwrap_or_default()).unwrap_or_default(), "/network/ip").to_owned()
     }
 
     pub(super) fn save(&self, kind: Kind, name: &str) {

@@ -1,11 +1,9 @@
 //! Registers the controller, and maps watch events of other objects to the control plane that they affect.
 
-mod metadata_poller;
-
 use std::sync::Arc;
 
 use cluster_api::{
-    labels::CLUSTER_NAME,
+    labels::{CLUSTER_NAME, CONTROL_PLANE},
     owner,
     v1beta2::{Cluster, GROUP, Machine},
 };
@@ -14,7 +12,6 @@ use kubeadm::api::v1beta2::KubeadmConfig;
 use manager::{Informer, Manager, ObjectKey};
 use parking_lot::Mutex;
 
-use self::metadata_poller::MetadataPoller;
 use super::{
     ControlPlaneReconciler, Settings,
     act::{Actor, secrets::ClusterSecrets},
@@ -37,7 +34,7 @@ pub(crate) fn register(
         control_planes: manager.informer(Informer::default()),
         clusters: manager.informer(Informer::default()),
         machines: manager.informer(Informer::default().index(BY_CLUSTER, by_cluster)),
-        configs: manager.informer(Informer::default()),
+        configs: manager.informer(Informer::default().index(BY_CLUSTER, of_control_plane)),
         // Installations that replace only the image of the provider do not have the CRD.
         restores: manager
             .informer(Informer::optional().index(BY_CLUSTER, |restore| vec![cluster_of(restore).to_string()])),
@@ -48,7 +45,9 @@ pub(crate) fn register(
     let reconciler = ControlPlaneReconciler {
         caches: caches.clone(),
         actor: Actor::new(manager, Arc::clone(&external_objects), pods),
-        external_objects: Arc::clone(&external_objects),
+        external_objects,
+        rechecks: manager.rechecks(&caches.clusters),
+        extensions: manager.feature_gates().is_enabled("InPlaceUpdates", false).then(|| manager.extensions()),
         secrets: ClusterSecrets::new(manager, settings.etcd),
         workload: manager.workload(),
         machine_connector,
@@ -78,7 +77,6 @@ pub(crate) fn register(
             cluster.as_deref().and_then(control_plane_of_cluster).into_iter().collect()
         })
         .enqueuer();
-    MetadataPoller::register(manager, &control_planes, external_objects, enqueuer.clone());
     watcher.on_change(move |key| enqueuer.enqueue(key));
     all
 }
@@ -89,12 +87,19 @@ fn by_cluster(machine: &Machine) -> Vec<String> {
     vec![ObjectKey::new(machine.namespace().unwrap_or_default(), cluster).to_string()]
 }
 
+/// Returns the value of a KubeadmConfig in the index [`BY_CLUSTER`], if it was created for a control plane Machine.
+fn of_control_plane(config: &KubeadmConfig) -> Vec<String> {
+    let cluster = config.labels().get(CLUSTER_NAME).filter(|_| config.labels().contains_key(CONTROL_PLANE));
+    cluster.map(|cluster| ObjectKey::of(config).with_name(cluster).to_string()).into_iter().collect()
+}
+
 /// Returns the control plane of a Cluster if a field changed that a decision depends on.
 fn map_cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
     let Some(new) = new else { return Vec::new() };
     let matters = old.is_none_or(|old| {
         let domains = |cluster: &Cluster| cluster.status.as_ref().map(|status| status.failure_domains.clone());
         old.spec != new.spec
+            || old.metadata.generation != new.metadata.generation
             || old.is_infrastructure_provisioned() != new.is_infrastructure_provisioned()
             || domains(old) != domains(new)
             || old.metadata.annotations != new.metadata.annotations
@@ -194,7 +199,7 @@ mod tests {
     fn ignores_changes_of_workers() {
         let mut machine = Machine::new("m", cluster_api::v1beta2::MachineSpec::default());
         assert!(!concerns_control_plane(Some(&machine), Some(&machine)));
-        machine.labels_mut().insert(cluster_api::labels::CONTROL_PLANE.to_owned(), String::new());
+        machine.labels_mut().insert(CONTROL_PLANE.to_owned(), String::new());
         assert!(concerns_control_plane(None, Some(&machine)));
     }
 }

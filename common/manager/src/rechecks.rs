@@ -1,0 +1,139 @@
+//! Schedules the reads of objects that are not watched, such as the Secrets of a cluster.
+//!
+//! They are read when their owner is first reconciled, when its Cluster is unpaused or its spec changes, and otherwise at
+//! an interval.
+
+use std::{sync::Arc, time::Duration};
+
+use cluster_api::v1beta2::Cluster;
+use kube::{Resource, ResourceExt};
+
+use crate::{
+    Informer, ObjectKey,
+    bounded_cache::{BoundedCache, MAX_OBJECTS},
+    clock::Clock,
+    random::Random,
+};
+
+/// Interval for objects of a cluster that is not changing.
+pub const HOURLY: Duration = Duration::from_secs(3600);
+
+/// When the unwatched objects of each owner were last read; cheap to clone.
+#[derive(Clone)]
+pub struct Rechecks {
+    clock: Arc<dyn Clock>,
+    random: Arc<dyn Random>,
+    sync_period: Duration,
+    checks: Arc<BoundedCache<ObjectKey, Check>>,
+    /// Number of changes of each Cluster, by UID.
+    changes: Arc<BoundedCache<String, u64>>,
+}
+
+#[derive(Clone)]
+struct Check {
+    at: Duration,
+    /// Part of the interval after which the next check is due, in thousandths. It spreads the checks after a restart.
+    share: u32,
+    /// UID of the owner, and UID and number of changes of its Cluster.
+    subject: (Option<String>, String, u64),
+}
+
+impl Rechecks {
+    /// Follows the changes of Clusters. Create it before controllers watch them, so that a reconcile finds its check due.
+    pub(crate) fn new(
+        clusters: &Informer<Cluster>,
+        clock: Arc<dyn Clock>,
+        random: Arc<dyn Random>,
+        sync_period: Duration,
+    ) -> Self {
+        let changes = Arc::new(BoundedCache::new(MAX_OBJECTS));
+        let counted = Arc::clone(&changes);
+        clusters.subscribe(move |change| match (&change.old, &change.new) {
+            (Some(old), Some(new)) if has_new_spec(old, new) => {
+                let uid = new.uid().unwrap_or_default();
+                counted.insert(uid.clone(), counted.get(&uid).unwrap_or_default() + 1);
+            }
+            (Some(old), None) => counted.remove(&old.uid().unwrap_or_default()),
+            _ => {}
+        });
+        Self { clock, random, sync_period, checks: Arc::new(BoundedCache::new(MAX_OBJECTS)), changes }
+    }
+
+    /// Returns whether the objects of an owner must be read now. If so, they count as read.
+    pub fn take_due<K: Resource>(&self, owner: &K, cluster: &Cluster, interval: Duration) -> bool {
+        let (key, uid) = (ObjectKey::of(owner), cluster.uid().unwrap_or_default());
+        let changes = self.changes.get(&uid).unwrap_or_default();
+        let subject = (owner.meta().uid.clone(), uid, changes);
+        if self.checks.get(&key).is_some_and(|last| last.subject == subject && !self.left(&last, interval).is_zero()) {
+            return false;
+        }
+        let share = 850 + u32::try_from(self.random.below(130)).unwrap_or_default();
+        self.checks.insert(key, Check { at: self.clock.monotonic(), share, subject });
+        true
+    }
+
+    /// Returns the time until the next check of an owner, unless a resync comes before it.
+    pub fn requeue_after(&self, owner: &ObjectKey, interval: Duration) -> Option<Duration> {
+        let left = self.left(&self.checks.get(owner)?, interval);
+        // Resyncs are delayed by up to a tenth.
+        (left <= self.sync_period * 11 / 10).then_some(left)
+    }
+
+    /// Makes the check of an owner due, because it has failed, or the owner is paused or deleted.
+    pub fn forget(&self, owner: &ObjectKey) {
+        self.checks.remove(owner);
+    }
+
+    fn left(&self, last: &Check, interval: Duration) -> Duration {
+        (last.at + interval * last.share / 1000).saturating_sub(self.clock.monotonic())
+    }
+}
+
+/// Whether the spec of a Cluster was changed. The endpoint that core Cluster API sets in a new one does not count.
+pub fn has_new_spec(old: &Cluster, new: &Cluster) -> bool {
+    let has_endpoint = old.spec.control_plane_endpoint.address().is_some();
+    old.spec.paused != new.spec.paused || has_endpoint && old.metadata.generation != new.metadata.generation
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::{clock::SystemClock, random::SystemRandom};
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    fn cluster(uid: &str, generation: i64, spec: &Value) -> Cluster {
+        let metadata = json!({"name": "c", "namespace": "ns", "uid": uid, "generation": generation});
+        serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn is_due_at_first_within_the_interval_and_for_a_new_object() {
+        let rechecks = Rechecks::new(&Informer::default(), Arc::new(SystemClock), Arc::new(SystemRandom), 10 * MINUTE);
+        let (first, replaced) = (cluster("a", 1, &json!({})), cluster("b", 1, &json!({})));
+        let key = ObjectKey::of(&first);
+        assert!(rechecks.take_due(&first, &first, HOURLY));
+        assert_eq!(rechecks.requeue_after(&key, HOURLY), None, "it must not replace the resync");
+        advance(50 * MINUTE).await;
+        assert!(!rechecks.take_due(&first, &first, HOURLY));
+        let left = rechecks.requeue_after(&key, HOURLY).unwrap();
+        assert!(left < 10 * MINUTE);
+        advance(left).await;
+        assert!(rechecks.take_due(&first, &first, HOURLY));
+        assert!(rechecks.take_due(&first, &replaced, HOURLY) && rechecks.take_due(&replaced, &replaced, HOURLY));
+        rechecks.forget(&key);
+        assert!(rechecks.take_due(&replaced, &replaced, HOURLY));
+    }
+
+    #[test]
+    fn counts_all_changes_of_the_spec_but_the_first_endpoint() {
+        let endpoint = json!({"controlPlaneEndpoint": {"host": "h", "port": 1}});
+        let (new, served) = (cluster("a", 1, &json!({})), cluster("a", 2, &endpoint));
+        assert!(!has_new_spec(&new, &served) && !has_new_spec(&served, &served));
+        assert!(has_new_spec(&served, &cluster("a", 3, &endpoint)));
+        assert!(has_new_spec(&cluster("a", 1, &json!({"paused": true})), &cluster("a", 2, &json!({}))));
+    }
+}

@@ -1,0 +1,41 @@
+//! Decides when the objects that a control plane does not watch are read again: the Secrets of its cluster, its
+//! infrastructure template and the infrastructure objects of its Machines. Reading them restores lost owner references.
+
+use std::time::Duration;
+
+use cluster_api::v1beta2::Cluster;
+use kube::ResourceExt;
+use manager::{ObjectKey, rechecks::HOURLY};
+
+use super::{ControlPlaneReconciler, desired_state::infrastructure_template_of, observe::BY_CLUSTER};
+use crate::api::v1beta2::KubeadmControlPlane;
+
+/// Interval of the reads while a control plane has a problem, whose cure may be a change of a Secret.
+const WITH_PROBLEM: Duration = Duration::from_secs(60);
+
+impl ControlPlaneReconciler {
+    /// Drops the cached copies if a read is due.
+    pub(super) fn expire_unwatched(&self, control_plane: &KubeadmControlPlane, cluster: &Cluster) {
+        let (key, now) = (ObjectKey::of(control_plane), self.clock.monotonic());
+        let is_overdue = |since: &mut Duration| now.saturating_sub(*since) >= WITH_PROBLEM;
+        if self.retained.lock().get_mut(&key).and_then(|it| it.problem_since.take_if(is_overdue)).is_some() {
+            self.rechecks.forget(&key);
+        }
+        if !self.rechecks.take_due(control_plane, cluster, HOURLY) {
+            return;
+        }
+        self.secrets.expire(&ObjectKey::of(cluster));
+        self.external_objects.forget(&infrastructure_template_of(control_plane), &key.namespace);
+        for machine in self.caches.machines.by_index(BY_CLUSTER, &ObjectKey::of(cluster).to_string()) {
+            self.external_objects.forget(&machine.spec.infrastructure_ref, &machine.namespace().unwrap_or_default());
+        }
+    }
+
+    /// Records whether a reconcile has found a problem. Returns the time until the next read, unless a resync comes first.
+    pub(super) fn plan_next_read(&self, key: &ObjectKey, has_problem: bool) -> Option<Duration> {
+        let mut retained = self.retained.lock();
+        let since = &mut retained.entry(key.clone()).or_default().problem_since;
+        *since = has_problem.then(|| since.unwrap_or_else(|| self.clock.monotonic()));
+        self.rechecks.requeue_after(key, HOURLY)
+    }
+}
