@@ -17,13 +17,18 @@ use crate::{
         machine::{MachineRecord, is_queued},
         nics::nics,
         restart::{RestartRequest, restart_request},
+        unwritten::UnwrittenRecords,
     },
 };
 
 /// Index of `DCSMachine`s by pool; values are `namespace/name` of the pool.
 const BY_POOL: &str = "pool";
-/// Index of `DCSMachine`s by cluster; values are `namespace/name` of the Cluster.
+/// Index of `DCSMachine`s, their templates and `DCSCluster`s by cluster; values are `namespace/name` of the Cluster.
 const BY_CLUSTER: &str = "cluster";
+/// Index of pools by the clusters of their volumes; values are `namespace/name` of the `DCSCluster`.
+const BY_INFRA: &str = "infra";
+/// Index of `DCSCluster`s that are being deleted. All of them have the same index value.
+const BY_DELETION: &str = "deletion";
 /// Index of `DCSMachine`s and pools by the IDs of the site tasks that they wait for.
 const BY_TASK: &str = "task";
 /// Index of `DCSMachine`s by the IP addresses of their NICs.
@@ -52,6 +57,8 @@ pub struct Caches {
     pub address_claims: Informer<IPAddressClaim>,
     /// IP addresses that IPAM providers have assigned.
     pub addresses: Informer<IPAddress>,
+    /// Records of `DCSMachine`s that the cache does not have yet.
+    pub unwritten: UnwrittenRecords,
 }
 
 impl Caches {
@@ -67,30 +74,32 @@ impl Caches {
                     .into_iter()
                     .collect()
             })
-            .index(BY_CLUSTER, |machine| {
-                let name = machine.labels().get(labels::CLUSTER_NAME);
-                name.map(|name| ObjectKey::of(machine).with_name(name).to_string()).into_iter().collect()
-            })
-            .index(BY_TASK, |machine| {
-                let task = MachineRecord::from_machine(machine).ok().and_then(|record| record.task);
-                task.map(|task| task.id).into_iter().collect()
-            })
+            .index(BY_CLUSTER, labeled_cluster)
+            .index(BY_TASK, |machine| task_of(machine).into_iter().collect())
             .index(BY_ADDRESS, |machine| nics(machine).into_iter().map(|nic| nic.address).collect())
             .index(BY_QUEUE, |machine| is_queued(machine).then(|| BY_QUEUE.to_owned()).into_iter().collect());
-        let pools = Informer::default().index(BY_TASK, |pool| {
-            let disks = disks::from_pool(pool).unwrap_or_default();
-            disks.into_values().filter_map(|record| record.task).map(|task| task.id).collect()
+        let pools = Informer::default()
+            .index(BY_TASK, |pool| disk_records(pool).filter_map(|record| record.task).map(|task| task.id).collect())
+            .index(BY_INFRA, |pool| {
+                disk_records(pool).map(|record| ObjectKey::of(pool).with_name(record.cluster).to_string()).collect()
+            });
+        let infras = Informer::default().index(BY_CLUSTER, labeled_cluster).index(BY_DELETION, |infra: &DCSCluster| {
+            infra.metadata.deletion_timestamp.iter().map(|_| BY_DELETION.to_owned()).collect()
+        });
+        let templates = Informer::default().index(BY_CLUSTER, |template: &DCSMachineTemplate| {
+            cluster_key(template).iter().map(ToString::to_string).collect()
         });
         Self {
             machines: manager.informer(machines),
-            infras: manager.informer(Informer::default()),
+            infras: manager.informer(infras),
             pools: manager.informer(pools),
             owners: manager.informer(Informer::default()),
             clusters: manager.informer(Informer::default()),
-            templates: manager.informer(Informer::default()),
+            templates: manager.informer(templates),
             remediations: manager.informer(Informer::default()),
             address_claims: manager.informer(Informer::optional()),
             addresses: manager.informer(Informer::optional()),
+            unwritten: UnwrittenRecords::default(),
         }
     }
 
@@ -106,12 +115,34 @@ impl Caches {
 
     /// Returns the machines that have an IP address.
     pub fn machines_with_address(&self, address: &str) -> Vec<Arc<DCSMachine>> {
-        self.machines.by_index(BY_ADDRESS, address)
+        let has_address = |machine: &DCSMachine| nics(machine).iter().any(|nic| nic.address == address);
+        self.unwritten.correct(self.machines.by_index(BY_ADDRESS, address), has_address)
     }
 
     /// Returns the machines that wait for a task of a site.
     pub fn machines_of_task(&self, task: &str) -> Vec<Arc<DCSMachine>> {
-        self.machines.by_index(BY_TASK, task)
+        self.unwritten
+            .correct(self.machines.by_index(BY_TASK, task), |machine| task_of(machine).as_deref() == Some(task))
+    }
+
+    /// Returns the machine templates of a Cluster.
+    pub fn templates_of_cluster(&self, cluster: &ObjectKey) -> Vec<Arc<DCSMachineTemplate>> {
+        self.templates.by_index(BY_CLUSTER, &cluster.to_string())
+    }
+
+    /// Returns the `DCSCluster`s with the label of a Cluster.
+    pub fn infras_labeled(&self, cluster: &ObjectKey) -> Vec<Arc<DCSCluster>> {
+        self.infras.by_index(BY_CLUSTER, &cluster.to_string())
+    }
+
+    /// Returns the `DCSCluster`s that are being deleted.
+    pub fn deleting_infras(&self) -> Vec<Arc<DCSCluster>> {
+        self.infras.by_index(BY_DELETION, BY_DELETION)
+    }
+
+    /// Returns the pools that record volumes of a `DCSCluster`.
+    pub fn pools_of_infra(&self, infra: &DCSCluster) -> Vec<Arc<DCSIpHostnamePool>> {
+        self.pools.by_index(BY_INFRA, &ObjectKey::of(infra).to_string())
     }
 
     /// Returns the pools whose disks wait for a task of a site.
@@ -122,7 +153,7 @@ impl Caches {
     /// Returns the machines at the site of `infra` whose VM is being created or queued for creation.
     pub fn creation_queue(&self, infra: &DCSCluster) -> Vec<Arc<DCSMachine>> {
         let site = Some(site_of(infra));
-        let mut queue = self.machines.by_index(BY_QUEUE, BY_QUEUE);
+        let mut queue = self.unwritten.correct(self.machines.by_index(BY_QUEUE, BY_QUEUE), is_queued);
         queue.retain(|machine| self.site_of(&**machine) == site);
         queue
     }
@@ -157,9 +188,7 @@ impl Caches {
 
     /// Returns the Cluster of an object, according to its owner reference or, without one, its label.
     pub fn cluster_of<K: Resource<DynamicType = ()>>(&self, object: &K) -> Option<Arc<Cluster>> {
-        let owner = owner::of_kind(object.meta(), CORE, "Cluster").map(|owner| owner.name.clone());
-        let name = owner.or_else(|| object.labels().get(labels::CLUSTER_NAME).cloned())?;
-        self.clusters.get(&ObjectKey::of(object).with_name(name))
+        self.clusters.get(&cluster_key(object)?)
     }
 
     /// Returns the `DCSCluster` of a Cluster.
@@ -187,6 +216,25 @@ impl Caches {
         let caches = self.clone();
         move |old, new| map(&caches, old, new)
     }
+}
+
+/// Returns the key of an object's Cluster, according to its owner reference or, without one, its label.
+pub fn cluster_key<K: Resource<DynamicType = ()>>(object: &K) -> Option<ObjectKey> {
+    let owner = owner::of_kind(object.meta(), CORE, "Cluster").map(|owner| &owner.name);
+    Some(ObjectKey::of(object).with_name(owner.or_else(|| object.labels().get(labels::CLUSTER_NAME))?))
+}
+
+fn labeled_cluster<K: Resource<DynamicType = ()>>(object: &K) -> Vec<String> {
+    let name = object.labels().get(labels::CLUSTER_NAME);
+    name.map(|name| ObjectKey::of(object).with_name(name).to_string()).into_iter().collect()
+}
+
+fn disk_records(pool: &DCSIpHostnamePool) -> impl Iterator<Item = disks::DiskRecord> {
+    disks::from_pool(pool).unwrap_or_default().into_values()
+}
+
+fn task_of(machine: &DCSMachine) -> Option<String> {
+    Some(MachineRecord::from_machine(machine).ok()?.task?.id)
 }
 
 /// Returns whether a reference of `owner` refers to an object.

@@ -30,6 +30,7 @@ use crate::{
         machine::{self, MachineReconciler},
         management::ManagementCluster,
         pool::{self, PoolReconciler},
+        pool_changes::PoolChanges,
         remediation::{self, RemediationReconciler},
         secrets::{self, SecretReconciler},
         template::{self, TemplateReconciler},
@@ -125,19 +126,20 @@ pub async fn run(args: Args) -> Result<(), TakeoverError> {
 pub fn register(manager: &mut Manager, sites: &Sites, concurrency: Concurrency, defaults: &Defaults) {
     let caches = Caches::new(manager);
     let management = Arc::new(ManagementCluster::new(manager.client()));
+    let pool_changes = PoolChanges::new(&caches.pools);
 
-    let reconciler = MachineReconciler::new(manager, &caches, sites, &management, defaults.clone());
+    let reconciler = MachineReconciler::new(manager, &caches, sites, &management, &pool_changes, defaults.clone());
     let machines = machine::register(manager, &caches, reconciler, concurrency.machines);
     let reconciler = RemediationReconciler::new(manager, &caches, defaults.stop_timeout);
     remediation::register(manager, &caches, reconciler, concurrency.clusters);
     let reconciler = TemplateReconciler::new(manager, &caches, sites);
     template::register(manager, &caches, reconciler, concurrency.clusters);
     let reconciler = SecretReconciler::new(manager, &caches);
-    secrets::register(manager, &caches, reconciler, concurrency.clusters);
-    let reconciler = ClusterReconciler::new(manager, &caches, sites, &management);
+    let secret_checks = secrets::register(manager, &caches, reconciler, concurrency.clusters);
+    let reconciler = ClusterReconciler::new(manager, &caches, sites, &management, secret_checks);
     cluster::register(manager, &caches, reconciler, concurrency.clusters);
-    let disks = DiskReconciler::new(manager, &caches, sites, &management);
-    let reconciler = PoolReconciler::new(manager, &caches, disks);
+    let disks = DiskReconciler::new(manager, &caches, sites, &management, &pool_changes);
+    let reconciler = PoolReconciler::new(manager, &caches, disks, pool_changes);
     let pools = pool::register(manager, &caches, reconciler, concurrency.clusters);
 
     manager.webhooks(webhooks::routes(&caches, defaults.load_balancer_image.is_some()));

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-#[tokio::main]
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     match dcs_controller::run(manager::cli::parse()).await {
         Ok(()) => ExitCode::SUCCESS,

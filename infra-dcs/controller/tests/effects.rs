@@ -4,8 +4,16 @@
 use std::{collections::BTreeSet, path::Path};
 
 /// Files and folders below `src/controllers` that may have effects.
-const ACT: &[&str] =
-    &["cluster/act", "disks/act", "machine/act", "pool/act", "remediation.rs", "secrets.rs", "template.rs"];
+const ACT: &[&str] = &[
+    "cluster/act",
+    "disks/act",
+    "machine/act",
+    "pool/act",
+    "pool_changes.rs",
+    "remediation.rs",
+    "secrets.rs",
+    "template.rs",
+];
 /// Writes to an API server.
 const WRITES: &[&str] = &[
     "writer.merge",
@@ -14,6 +22,8 @@ const WRITES: &[&str] = &[
     "writer.create",
     "writer.delete",
     "writer.apply",
+    "writer.with_status",
+    "changes.merge",
     "events.warning",
 ];
 
@@ -62,5 +72,5 @@ fn lists_effects_and_confines_them_to_act() {
     named.retain(|name| !["cluster-api", "encryption-provider-config"].contains(name));
     let listed: BTreeSet<&str> = dcs_controller::effects().collect();
     assert_eq!(named, listed, "`EFFECTS` of each controller must list exactly the names in its code");
-    assert_eq!(writes, 41, "a write was added: run it in `fault::around`, then count it here");
+    assert_eq!(writes, 42, "a write was added: run it in `fault::around`, then count it here");
 }

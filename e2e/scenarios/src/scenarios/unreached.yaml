@@ -1,12 +1,14 @@
 # Effects and single crash points that the life of a cluster with one control plane machine and one worker does not
 # reach, and what would reach them. Scaling reaches some of them, and the simulation others.
 adopt-machine: machines that are older than their control plane
+begin-update: an update in place; crashed in its own scenario
 cluster-delete-rule: a rule needs two control plane machines
 cluster-endpoint: the manifests set the endpoint
 cluster-put-rule: a rule needs two control plane machines
 cluster-record-rule: a rule needs two control plane machines
 cluster-record-silence: an account that is locked
 create-certificates: the control plane provider creates them first
+credentials-record: a cluster that gets another Secret
 delete-leftover: a machine that is deleted while it is created
 delete-nodes: a recovery; crashed with --soak
 delete-objects: more than ten changes of a cluster with a backup
@@ -46,6 +48,7 @@ machine-record-progress: a clone that takes minutes
 machine-record-reset: a guest that starts before its medium is attached
 machine-record-started.after: the next process finds a running VM
 machine-record-stopping.after: the next process finds a stopped VM
+machine-record-waiting: a machine that waits for ten seconds
 machine-repair-address-claim: a restore without owners
 machine-reset: a guest that starts before its medium is attached
 machine-restart-begin: a MachineHealthCheck that requests restarts
@@ -81,6 +84,7 @@ renew-kubeconfig: an old kubeconfig
 repair-quorum: a recovery; crashed with --soak
 replace-data-secret: a data Secret that was deleted
 request-snapshot: a rotation; crashed with --soak
+request-update: an update in place; crashed in its own scenario
 rewrite-object: a rotation; crashed with --soak
 roll-workers: a rotation; crashed with --soak
 rotate-kubeconfig: a rotation; crashed with --soak
@@ -96,6 +100,9 @@ sync-metadata: changed labels or annotations
 take-over-certificates: certificates that are owned by a KubeadmConfig
 template-own: a template whose owner reference was removed
 template-remove-finalizer: a template of the published provider
+update-config: an update in place; crashed in its own scenario
+update-infrastructure: an update in place; crashed in its own scenario
+update-machine: an update in place; crashed in its own scenario
 vrm-adopt-volume: volumes of VMs of old templates
 vrm-change-rule: a rule needs two control plane machines
 vrm-create-volume: the next process waits minutes for the volume; crashed with --soak

@@ -9,8 +9,10 @@ pub mod machine;
 pub(crate) mod management;
 mod owners;
 pub mod pool;
+pub mod pool_changes;
 pub mod remediation;
 pub mod secrets;
+mod status_delay;
 pub mod template;
 
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Protects the Secrets of a cluster: the encryption configuration, and the credentials of the site. Secrets
-//! are not watched, so both are checked periodically.
+//! are not watched. The first is checked every hour, the second whenever the cluster controller has read it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,17 +12,22 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{ResourceExt, api::ListParams};
 use manager::{
-    Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock, fault, secrets::SecretCache,
+    Enqueuer, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer,
+    clock::Clock,
+    fault,
+    rechecks::{HOURLY, Rechecks, has_new_spec},
+    secrets::SecretCache,
 };
 use serde_json::{Value, json};
 
 use crate::{
-    api::{self, CLUSTER_FINALIZER, DCSCluster, condition_types::CREDENTIALS},
+    api::{CLUSTER_FINALIZER, DCSCluster},
     caches::Caches,
     controllers::{
         encryption,
         infra::{is_external, map_cluster},
     },
+    site::{ACCEPTED_LOGIN_AGE, credentials::is_accepted},
 };
 
 /// Names of all effects of this controller, for crash tests.
@@ -33,8 +38,6 @@ pub const EFFECTS: &[&str] =
 pub(crate) const PROTECTED: &str = "infrastructure.cluster.x-k8s.io/dcs-credentials";
 /// Maximum length of a cluster's name in a finalizer.
 const NAME_LIMIT: usize = 63;
-/// Interval between checks of the Secrets.
-const CHECK: Duration = Duration::from_secs(100);
 /// Time within which a cluster is deleted after its Secret if both are deleted by the same command.
 const DELETION_WINDOW: SignedDuration = SignedDuration::from_secs(20);
 
@@ -42,19 +45,29 @@ const DELETION_WINDOW: SignedDuration = SignedDuration::from_secs(20);
 pub struct SecretReconciler {
     caches: Caches,
     secrets: ProtectedSecrets,
+    rechecks: Rechecks,
     clock: Arc<dyn Clock>,
 }
 
 impl SecretReconciler {
     /// Creates a reconciler over these caches.
     pub fn new(manager: &Manager, caches: &Caches) -> Self {
-        Self { caches: caches.clone(), secrets: ProtectedSecrets::new(manager), clock: manager.clock() }
+        Self {
+            caches: caches.clone(),
+            secrets: ProtectedSecrets::new(manager),
+            rechecks: manager.rechecks(&caches.clusters),
+            clock: manager.clock(),
+        }
     }
 
     async fn repair_encryption_secret(&self, infra: &DCSCluster, cluster: &Cluster) -> Result<(), ReconcileError> {
         let reference = infra.spec.encryption_provider_config_ref.as_ref();
         let name = reference.map_or_else(|| encryption::secret_name(cluster), |reference| reference.name.clone());
         let Some(secret) = self.secrets.cache.get_live(&ObjectKey::of(infra).with_name(name)).await? else {
+            // A Secret that this provider creates has its owner from the start.
+            if reference.is_some() {
+                self.rechecks.forget(&ObjectKey::of(infra));
+            }
             return Ok(());
         };
         // Clusters can share a referenced Secret, so none owns it.
@@ -67,41 +80,42 @@ impl SecretReconciler {
     }
 
     /// Keeps the credentials until all objects at the site are deleted, in whatever order the manifests are deleted.
-    async fn protect_credentials(&self, infra: &DCSCluster, cluster: &Cluster) -> Result<Duration, ReconcileError> {
+    async fn protect_credentials(
+        &self,
+        infra: &DCSCluster,
+        cluster: &Cluster,
+    ) -> Result<Option<Duration>, ReconcileError> {
         let name = &infra.spec.credential_secret_ref.name;
         let protected = infra.annotations().get(PROTECTED);
         if protected.is_some_and(|protected| protected != name) {
             self.secrets.release(infra).await?;
         }
-        let Some(secret) = self.secrets.cache.get_live(&ObjectKey::of(infra).with_name(name)).await? else {
-            return Ok(CHECK);
-        };
+        let key = ObjectKey::of(infra).with_name(name);
+        let Some(secret) = self.secrets.cache.get_within(ACCEPTED_LOGIN_AGE, &key).await? else { return Ok(None) };
         if let Some(deleted) = &secret.metadata.deletion_timestamp {
             // If the cluster is not deleted shortly after its Secret, the user is replacing the Secret.
             let left = DELETION_WINDOW.saturating_sub(self.clock.now().duration_since(deleted.0));
             if left.is_positive() {
-                return Ok(Duration::try_from(left).unwrap_or(CHECK));
+                return Ok(Some(left.unsigned_abs()));
             }
             // The release cannot be undone, so read the cluster from the API server: the cache may be outdated.
             let clusters = self.secrets.writer.api::<Cluster>(&infra.namespace().unwrap_or_default());
             let current = ListParams::default().fields(&format!("metadata.name={}", cluster.name_any()));
             if clusters.list(&current).await?.iter().all(|cluster| cluster.metadata.deletion_timestamp.is_some()) {
-                return Ok(CHECK);
+                return Ok(None);
             }
             self.secrets.release(infra).await?;
-            return Ok(CHECK);
+            return Ok(None);
         }
         // A refused login is repeated when the Secret changes, so the Secret is not changed until a login was accepted.
-        let conditions = infra.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-        let is_accepted = api::condition(conditions, CREDENTIALS).is_some_and(|known| known.status == "True");
-        if let Some(patch) = protection(&secret, infra).filter(|_| is_accepted) {
+        if let Some(patch) = protection(&secret, infra).filter(|_| is_accepted(infra)) {
             if protected != Some(name) {
                 let patch = json!({"metadata": {"annotations": {PROTECTED: name}}});
                 fault::around("credentials-record", self.secrets.writer.merge(infra, patch)).await?;
             }
             self.secrets.merge("credentials-protect", &secret, patch).await?;
         }
-        Ok(CHECK)
+        Ok(None)
     }
 }
 
@@ -112,23 +126,31 @@ impl Reconciler for SecretReconciler {
         let Some(cluster) = cluster else { return Ok(Outcome::AwaitChange) };
         let is_deleting = infra.metadata.deletion_timestamp.is_some() || cluster.metadata.deletion_timestamp.is_some();
         if is_deleting || is_external(&infra) || paused::is_paused(Some(&cluster), &infra.metadata) {
+            self.rechecks.forget(key);
             return Ok(Outcome::AwaitChange);
         }
-        self.repair_encryption_secret(&infra, &cluster).await?;
+        if self.rechecks.take_due(&*infra, &cluster, HOURLY) {
+            self.repair_encryption_secret(&infra, &cluster).await.inspect_err(|_| self.rechecks.forget(key))?;
+        }
+        let outcome = Outcome::AwaitChange.requeue_within(self.rechecks.requeue_after(key, HOURLY));
         // A cluster with this finalizer releases the credentials before it is deleted. Without the finalizer, the
         // Secret would keep its own forever.
         if !infra.finalizers().iter().any(|finalizer| finalizer == CLUSTER_FINALIZER) {
-            return Ok(Outcome::Requeue(CHECK));
+            return Ok(outcome);
         }
-        self.protect_credentials(&infra, &cluster).await.map(Outcome::Requeue)
+        Ok(outcome.requeue_within(self.protect_credentials(&infra, &cluster).await?))
     }
 }
 
-/// Adds the controller to the manager.
-pub fn register(manager: &mut Manager, caches: &Caches, reconciler: SecretReconciler, workers: usize) {
+/// Adds the controller to the manager. Returns a handle that enqueues clusters.
+pub fn register(manager: &mut Manager, caches: &Caches, reconciler: SecretReconciler, workers: usize) -> Enqueuer {
+    let map = |old: Option<&Cluster>, new: Option<&Cluster>| {
+        map_cluster(old.filter(|old| new.is_none_or(|new| !has_new_spec(old, new))), new)
+    };
     manager
         .controller("dcscluster-secrets", &caches.infras, reconciler, workers)
-        .watches(&caches.clusters, map_cluster);
+        .watches(&caches.clusters, map)
+        .enqueuer()
 }
 
 /// Adds and removes the finalizers of credentials Secrets.
@@ -155,8 +177,10 @@ impl ProtectedSecrets {
     }
 
     async fn merge(&self, effect: &'static str, secret: &Secret, patch: Value) -> Result<(), ReconcileError> {
-        self.cache.remove(&ObjectKey::of(secret));
-        fault::around(effect, self.writer.merge(secret, patch)).await.map(drop)
+        let key = ObjectKey::of(secret);
+        self.cache.remove(&key);
+        self.cache.insert(&key, fault::around(effect, self.writer.merge(secret, patch)).await?);
+        Ok(())
     }
 }
 
@@ -183,10 +207,11 @@ fn protection(secret: &Secret, infra: &DCSCluster) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::DCSClusterSpec;
 
     #[test]
     fn protects_secret_once_per_cluster() {
-        let infra = |name: &str| DCSCluster::new(name, api::DCSClusterSpec::default());
+        let infra = |name: &str| DCSCluster::new(name, DCSClusterSpec::default());
         let mut secret = Secret::default();
         secret.metadata.finalizers = Some(vec![finalizer(&infra("a"))]);
         let expected = json!({"metadata": {"labels": {MOVE: ""}, "finalizers": [

@@ -20,9 +20,9 @@ use crate::{
         machine::DiskSpec,
         template::{DCSMachineTemplateStatus, NodeInfo},
     },
-    caches::Caches,
-    controllers::owners,
-    site::{FairReconciler, Sites, request::template},
+    caches::{Caches, cluster_key},
+    controllers::{owners, status_delay::StatusDelay},
+    site::{FairReconciler, Purpose, Sites, request::template},
 };
 
 /// Names of all effects of this controller, for crash tests.
@@ -41,12 +41,19 @@ pub struct TemplateReconciler {
     writer: Writer,
     secrets: SecretCache,
     sites: Sites,
+    status_delay: StatusDelay,
 }
 
 impl TemplateReconciler {
     /// Creates a reconciler over these caches.
     pub fn new(manager: &Manager, caches: &Caches, sites: &Sites) -> Self {
-        Self { caches: caches.clone(), writer: manager.writer(), secrets: manager.secrets(), sites: sites.clone() }
+        Self {
+            caches: caches.clone(),
+            writer: manager.writer(),
+            secrets: manager.secrets(),
+            sites: sites.clone(),
+            status_delay: StatusDelay::new(manager.clock()),
+        }
     }
 
     /// Returns the Cluster that should own a template: its current owner, or the Cluster of a machine that was cloned
@@ -71,7 +78,9 @@ impl TemplateReconciler {
         infra: &DCSCluster,
     ) -> Result<(VmTemplate, Option<Duration>), ReconcileError> {
         let unavailable = (VmTemplate::default(), Some(RETRY_DELAY));
-        let Ok(site) = self.sites.of_cluster(infra, &self.secrets).await? else { return Ok(unavailable) };
+        let Ok(site) = self.sites.of_cluster(infra, &self.secrets, Purpose::Read).await? else {
+            return Ok(unavailable);
+        };
         match site.resolve_placement(template(spec)).await {
             Ok(found) => {
                 let template = found.template.unwrap_or_default();
@@ -120,6 +129,10 @@ impl Reconciler for TemplateReconciler {
             .filter(|_| !paused::is_paused(cluster.as_deref(), &template.metadata))
             .filter(|infra| infra.status.as_ref().and_then(|status| status.ready) == Some(true));
         let spec = &template.spec.template.spec;
+        // The cluster of a new template is about to become ready.
+        if let Some(delay) = self.status_delay.remaining(key, template.status.is_none() && infra.is_none()) {
+            return Ok(Outcome::Requeue(delay));
+        }
         let known = known(&template);
         let (vm_template, requeue_after) = match (known, infra) {
             (Some(known), _) => (known, None),
@@ -181,13 +194,12 @@ pub fn register(manager: &mut Manager, caches: &Caches, reconciler: TemplateReco
         .watches(&caches.infras, caches.mapping(map_infra));
 }
 
-/// Maps a `DCSCluster` that became ready to the templates in its namespace, whose architecture can now be read.
+/// Maps a `DCSCluster` that became ready to the templates of its Cluster, whose architecture can now be read.
 fn map_infra(caches: &Caches, old: Option<&DCSCluster>, new: Option<&DCSCluster>) -> Vec<ObjectKey> {
     let ready = |infra: Option<&DCSCluster>| infra?.status.as_ref()?.ready;
     let Some(infra) = new.filter(|_| ready(old) != ready(new)) else { return Vec::new() };
-    let all = caches.templates.all();
-    let of_namespace = all.iter().filter(|template| template.namespace() == infra.namespace());
-    of_namespace.map(|template| ObjectKey::of(&**template)).collect()
+    let templates = cluster_key(infra).map(|cluster| caches.templates_of_cluster(&cluster)).unwrap_or_default();
+    templates.iter().map(|template| ObjectKey::of(&**template)).collect()
 }
 
 #[cfg(test)]

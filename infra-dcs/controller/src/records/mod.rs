@@ -9,3 +9,4 @@ pub mod nics;
 pub mod requests;
 pub mod restart;
 pub mod rules;
+pub mod unwritten;

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::api::{DCSCluster, DCSClusterSpec};
+use crate::api::{DCSCluster, DCSClusterSpec, condition, condition_types::CREDENTIALS};
 
 /// Annotation of a `DCSCluster` with the earliest time for the next login after a refusal, as JSON. It survives
 /// restarts of the adapter.
@@ -49,6 +49,12 @@ impl LoginBackoff {
     pub fn is_like(&self, other: &Self) -> bool {
         self.secret == other.secret && self.until.duration_since(other.until).abs() < SAME
     }
+}
+
+/// Returns whether the site has accepted the last login of a cluster.
+pub fn is_accepted(infra: &DCSCluster) -> bool {
+    let conditions = infra.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    condition(conditions, CREDENTIALS).is_some_and(|known| known.status == "True")
 }
 
 /// Returns the credentials of a cluster, with the pause that the cluster records.

@@ -45,6 +45,8 @@ use crate::api::DCSCluster;
 const CALL: Duration = Duration::from_secs(30);
 /// Time for which credentials Secrets are cached. They are not watched, and corrections should take effect soon.
 const LOGIN_AGE: Duration = Duration::from_secs(5);
+/// That time for reads while the site accepts them. The cluster controller renews the cache at each resync.
+pub const ACCEPTED_LOGIN_AGE: Duration = Duration::from_secs(12 * 60);
 /// Timeout for reading the metrics of the adapter. Prometheus waits for 10 seconds by default.
 const METRICS: Duration = Duration::from_secs(3);
 /// Timeout of an upload.
@@ -85,6 +87,15 @@ impl Interceptor for CallContext {
         }
         Ok(request)
     }
+}
+
+/// What a site is called for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Any login that works will do, so the Secret is only read again after a failed call.
+    Read,
+    /// The settings in the Secret must be current.
+    Change,
 }
 
 /// Callback for ended tasks; receives the ID of the task.
@@ -193,12 +204,16 @@ impl Sites {
         &self,
         infra: &DCSCluster,
         secrets: &SecretCache,
+        purpose: Purpose,
     ) -> Result<Result<Site, CredentialsError>, ReconcileError> {
-        let name = &infra.spec.credential_secret_ref.name;
-        let Some(secret) = secrets.get_within(LOGIN_AGE, &ObjectKey::of(infra).with_name(name)).await? else {
-            return Ok(Err(CredentialsError::NotFound(name.clone())));
+        let key = ObjectKey::of(infra).with_name(&infra.spec.credential_secret_ref.name);
+        let age =
+            if purpose == Purpose::Read && credentials::is_accepted(infra) { ACCEPTED_LOGIN_AGE } else { LOGIN_AGE };
+        let Some(secret) = secrets.get_within(age, &key).await? else {
+            return Ok(Err(CredentialsError::NotFound(key.name)));
         };
-        Ok(credentials::for_cluster(&secret, infra).map(|credentials| self.site(credentials)))
+        let site = |credentials| Site { secret: Some((secrets.clone(), key)), ..self.site(credentials) };
+        Ok(credentials::for_cluster(&secret, infra).map(site))
     }
 
     /// Returns the site for a login.
@@ -211,6 +226,7 @@ impl Sites {
             credentials: Arc::new(credentials),
             breaker,
             is_probe: false,
+            secret: None,
         }
     }
 
@@ -276,6 +292,8 @@ pub struct Site {
     breaker: Arc<CircuitBreaker>,
     /// Whether this is the probe of an unavailable site, whose calls are always made.
     is_probe: bool,
+    /// The cached Secret with the credentials.
+    secret: Option<(SecretCache, ObjectKey)>,
 }
 
 impl Site {
@@ -303,6 +321,21 @@ impl Site {
     }
 
     async fn call_within<T, F, Answer>(&self, limit: Duration, call: F) -> Result<T, MachineError>
+    where
+        F: Fn(Client, String) -> Answer,
+        Answer: Future<Output = Result<Response<T>, Status>>,
+    {
+        let answer = self.call_in_session(limit, call).await;
+        if let (Err(error), Some((secrets, key))) = (&answer, &self.secret)
+            && error.reason != Reason::NotFound
+            && secrets.cached_within(LOGIN_AGE, key).is_none()
+        {
+            secrets.remove(key);
+        }
+        answer
+    }
+
+    async fn call_in_session<T, F, Answer>(&self, limit: Duration, call: F) -> Result<T, MachineError>
     where
         F: Fn(Client, String) -> Answer,
         Answer: Future<Output = Result<Response<T>, Status>>,

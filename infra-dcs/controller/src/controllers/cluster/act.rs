@@ -6,11 +6,12 @@ use cluster_api::conditions::ConditionUpdate;
 use dcs_proto::{MachineError, error::Reason, v1};
 use kube::ResourceExt;
 use manager::{ReconcileError, fault};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{ClusterContext, ClusterReconciler, SiteState, decide};
 use crate::{
     api::{self, CLUSTER_FINALIZER, DCSCluster, condition_types},
+    controllers::secrets::PROTECTED,
     records::rules::{Role, RuleKey, TAKEN_OVER, control_plane_rule, default_name},
     site::{Site, credentials::LoginBackoff},
 };
@@ -27,10 +28,22 @@ pub const EFFECTS: &[&str] = &[
     "cluster-status",
 ];
 
+fn endpoint_patch(infra: &DCSCluster) -> Value {
+    let balancer = &infra.spec.control_plane_load_balancer;
+    json!({"spec": {"controlPlaneEndpoint": {"host": balancer.host, "port": balancer.port}}})
+}
+
 impl ClusterReconciler {
+    /// Adds the finalizer. A new cluster gets its endpoint and the name of its credentials in the same write.
     pub(super) async fn add_finalizer(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
-        let added = self.writer.add_finalizer(&*context.infra, CLUSTER_FINALIZER);
-        fault::around("cluster-add-finalizer", added).await
+        let infra = &*context.infra;
+        let mut patch = if infra.spec.control_plane_endpoint.is_none() { endpoint_patch(infra) } else { json!({}) };
+        let finalizers = infra.finalizers().iter().map(String::as_str).chain([CLUSTER_FINALIZER]);
+        patch["metadata"]["finalizers"] = finalizers.collect();
+        if !infra.annotations().contains_key(PROTECTED) {
+            patch["metadata"]["annotations"] = json!({PROTECTED: infra.spec.credential_secret_ref.name});
+        }
+        fault::around("cluster-add-finalizer", self.writer.merge(infra, patch)).await.map(drop)
     }
 
     pub(super) async fn remove_finalizer(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
@@ -41,8 +54,7 @@ impl ClusterReconciler {
 
     /// Sets the API endpoint to the address of the load balancer.
     pub(super) async fn set_endpoint(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
-        let balancer = &context.infra.spec.control_plane_load_balancer;
-        let patch = json!({"spec": {"controlPlaneEndpoint": {"host": balancer.host, "port": balancer.port}}});
+        let patch = endpoint_patch(&context.infra);
         fault::around("cluster-endpoint", self.writer.merge(&*context.infra, patch)).await.map(drop)
     }
 

@@ -18,7 +18,8 @@ use cluster_api::{
 };
 use kube::ResourceExt;
 use manager::{
-    EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock, secrets::SecretCache,
+    Enqueuer, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock,
+    secrets::SecretCache,
 };
 
 pub use act::EFFECTS;
@@ -30,7 +31,9 @@ use crate::{
         self, CLUSTER_FINALIZER, DCSCluster, DCSMachine, cluster::ControlPlaneHAStatus, condition_types::CREDENTIALS,
     },
     caches::Caches,
-    controllers::{disks, infra::is_external, management::ManagementCluster, secrets::ProtectedSecrets},
+    controllers::{
+        disks, infra::is_external, management::ManagementCluster, secrets::ProtectedSecrets, status_delay::StatusDelay,
+    },
     records::rules::{Role, current_status},
     site::{Site, Sites},
 };
@@ -52,6 +55,9 @@ pub struct ClusterReconciler {
     events: EventRecorder,
     secrets: SecretCache,
     protected: ProtectedSecrets,
+    /// Enqueues a cluster in the controller of its Secrets.
+    secret_checks: Enqueuer,
+    status_delay: StatusDelay,
     clock: Arc<dyn Clock>,
     sites: Sites,
     management: Arc<ManagementCluster>,
@@ -84,13 +90,21 @@ struct Login {
 
 impl ClusterReconciler {
     /// Creates a reconciler over these caches.
-    pub fn new(manager: &Manager, caches: &Caches, sites: &Sites, management: &Arc<ManagementCluster>) -> Self {
+    pub fn new(
+        manager: &Manager,
+        caches: &Caches,
+        sites: &Sites,
+        management: &Arc<ManagementCluster>,
+        secret_checks: Enqueuer,
+    ) -> Self {
         Self {
             caches: caches.clone(),
             writer: manager.writer(),
             events: manager.events(),
             secrets: manager.secrets(),
             protected: ProtectedSecrets::new(manager),
+            secret_checks,
+            status_delay: StatusDelay::new(manager.clock()),
             clock: manager.clock(),
             sites: sites.clone(),
             management: Arc::clone(management),
@@ -101,6 +115,7 @@ impl ClusterReconciler {
     /// Logs in, and reports a refusal as an Event.
     async fn log_in(&self, context: &ClusterContext) -> Result<Login, ReconcileError> {
         let (answer, site) = self.read_site(context).await?;
+        self.secret_checks.enqueue(context.key.clone());
         if let Some(site) = &site {
             self.record_backoff(context, site, answer.error()).await?;
         }
@@ -129,7 +144,12 @@ impl ClusterReconciler {
             let reason = if is_in_use { "InUse" } else { "Deleting" };
             let conditions = vec![login.condition, ConditionUpdate::new(types::READY, false, reason, message)];
             self.update_status(context, conditions, current_state(context)).await?;
-            return Ok(Outcome::Requeue(MISSING));
+            // The deletion of the Cluster triggers a reconcile.
+            return Ok(if is_in_use && login.site.is_some() {
+                Outcome::AwaitChange
+            } else {
+                Outcome::Requeue(MISSING)
+            });
         }
         if let Some(role) = Role::ALL.into_iter().find(|role| !role.known(&context.infra).is_empty()) {
             let Login { condition, site, retry_after } = self.log_in(context).await?;
@@ -169,6 +189,11 @@ impl Reconciler for ClusterReconciler {
         }
         if context.infra.metadata.deletion_timestamp.is_some() {
             return self.delete(&context).await;
+        }
+        if let Some(delay) =
+            self.status_delay.remaining(key, context.cluster.is_none() && context.infra.status.is_none())
+        {
+            return Ok(Outcome::Requeue(delay));
         }
         if context.cluster.is_none() {
             let waiting = ConditionUpdate::new(

@@ -11,7 +11,7 @@ use manager::{ObjectKey, ReconcileError, secrets::text};
 use super::{ClusterContext, ClusterReconciler, decide::LoginResult};
 use crate::{
     api::{DCSCluster, cluster::ControlPlaneHAMember},
-    site::Site,
+    site::{Purpose, Site},
 };
 
 impl ClusterReconciler {
@@ -42,7 +42,7 @@ impl ClusterReconciler {
         &self,
         context: &ClusterContext,
     ) -> Result<(LoginResult, Option<Site>), ReconcileError> {
-        let site = match self.sites.of_cluster(&context.infra, &self.secrets).await? {
+        let site = match self.sites.of_cluster(&context.infra, &self.secrets, Purpose::Change).await? {
             Ok(site) => site,
             Err(error) => return Ok((LoginResult::InvalidCredentials(error), None)),
         };

@@ -31,17 +31,14 @@ fn map_machine(caches: &Caches, old: Option<&DCSMachine>, new: Option<&DCSMachin
     }
     let Some(machine) = new.or(old) else { return Vec::new() };
     let Some(cluster) = machine.labels().get(labels::CLUSTER_NAME) else { return Vec::new() };
-    let infras = caches.infras.all();
-    let of_cluster = infras.iter().filter(|infra| {
-        infra.namespace() == machine.namespace() && infra.labels().get(labels::CLUSTER_NAME) == Some(cluster)
-    });
-    of_cluster.map(|infra| ObjectKey::of(&**infra)).collect()
+    let infras = caches.infras_labeled(&ObjectKey::of(machine).with_name(cluster));
+    infras.iter().map(|infra| ObjectKey::of(&**infra)).collect()
 }
 
 /// Maps a pool to the `DCSCluster`s whose deletion may have waited for the last of their volumes in it.
 fn map_pool(caches: &Caches, old: Option<&DCSIpHostnamePool>, new: Option<&DCSIpHostnamePool>) -> Vec<ObjectKey> {
-    let mut infras = caches.infras.all();
-    infras.retain(|infra| infra.metadata.deletion_timestamp.is_some() && has_lost_volumes(infra, old, new));
+    let mut infras = caches.deleting_infras();
+    infras.retain(|infra| has_lost_volumes(infra, old, new));
     infras.iter().map(|infra| ObjectKey::of(&**infra)).collect()
 }
 

@@ -71,7 +71,7 @@ impl DiskReconciler {
             finalizers.push(POOL_FINALIZER.to_owned());
             patch["metadata"]["finalizers"] = json!(finalizers);
         }
-        let written = fault::around("disks-record", self.writer.merge(pool, patch)).await?;
+        let written = fault::around("disks-record", self.pool_changes.merge(&self.writer, pool, patch)).await?;
         if let Some(annotations) = requests::removal(&written, RECREATE_VOLUMES).filter(|_| is_served) {
             let patch = json!({"metadata": {"uid": pool.uid(), "annotations": annotations}});
             let key = ObjectKey::of(pool);
@@ -106,8 +106,8 @@ impl DiskReconciler {
             let patch =
                 json!({"metadata": {"uid": pool.uid(), "annotations": {ANNOTATION: disks::to_annotation(&after)}}});
             let key = ObjectKey::of(&pool);
-            let recorded = self.writer.merge_unchecked::<DCSIpHostnamePool>(&key, &patch);
-            fault::around("disks-record-outcome", recorded).await?;
+            let record = async |_: &DCSIpHostnamePool| self.writer.merge_unchecked(&key, &patch).await.map(Some);
+            fault::around("disks-record-outcome", self.pool_changes.write(&pool, record)).await?;
         }
         Ok(after)
     }

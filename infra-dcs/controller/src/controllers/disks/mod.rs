@@ -40,7 +40,7 @@ pub use status::PoolDisksStatus;
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, pool::DiskPhase},
     caches::Caches,
-    controllers::management::ManagementCluster,
+    controllers::{management::ManagementCluster, pool_changes::PoolChanges},
     records::{disks, ip_claims},
     site::Sites,
 };
@@ -51,6 +51,7 @@ use observe::{Disk, Readings};
 pub struct DiskReconciler {
     caches: Caches,
     writer: Writer,
+    pool_changes: PoolChanges,
     secrets: SecretCache,
     clock: Arc<dyn Clock>,
     sites: Sites,
@@ -65,10 +66,17 @@ struct Planned {
 
 impl DiskReconciler {
     /// Creates a reconciler over these caches.
-    pub fn new(manager: &Manager, caches: &Caches, sites: &Sites, management: &Arc<ManagementCluster>) -> Self {
+    pub fn new(
+        manager: &Manager,
+        caches: &Caches,
+        sites: &Sites,
+        management: &Arc<ManagementCluster>,
+        pool_changes: &PoolChanges,
+    ) -> Self {
         Self {
             caches: caches.clone(),
             writer: manager.writer(),
+            pool_changes: pool_changes.clone(),
             secrets: manager.secrets(),
             clock: manager.clock(),
             sites: sites.clone(),

@@ -12,7 +12,6 @@ mod load_balancer;
 mod media;
 mod observe;
 mod permits;
-mod pool_changes;
 mod pool_difference;
 mod status;
 #[cfg(test)]
@@ -39,14 +38,15 @@ pub use act::EFFECTS;
 use decide::{Plan, Step};
 pub use decide::{duplicate_ip, protects_address};
 pub use events::{EVENTS, REPORTED};
-use pool_changes::PoolChanges;
 use vm_cache::VmCache;
 pub use watches::register;
 
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine},
     caches::Caches,
-    controllers::{Defaults, disks::readiness, management::ManagementCluster},
+    controllers::{
+        Defaults, disks::readiness, management::ManagementCluster, pool_changes::PoolChanges, status_delay::StatusDelay,
+    },
     records::{ip_claims, machine::MachineRecord},
     site::Sites,
 };
@@ -64,6 +64,7 @@ pub struct MachineReconciler {
     defaults: Defaults,
     vm_cache: VmCache,
     pool_changes: PoolChanges,
+    status_delay: StatusDelay,
 }
 
 /// The objects that one reconcile works on. They do not change during the reconcile.
@@ -116,6 +117,7 @@ impl MachineReconciler {
         caches: &Caches,
         sites: &Sites,
         management: &Arc<ManagementCluster>,
+        pool_changes: &PoolChanges,
         defaults: Defaults,
     ) -> Self {
         Self {
@@ -129,7 +131,8 @@ impl MachineReconciler {
             management: Arc::clone(management),
             defaults,
             vm_cache: VmCache::default(),
-            pool_changes: PoolChanges::default(),
+            pool_changes: pool_changes.clone(),
+            status_delay: StatusDelay::new(manager.clock()),
         }
     }
 
@@ -146,15 +149,24 @@ impl MachineReconciler {
 
 impl Reconciler for MachineReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
-        let Some(machine) = self.caches.machines.get(key) else { return self.release_orphaned_claim(key).await };
+        let Some(machine) = self.caches.machines.get(key) else {
+            self.caches.unwritten.remove(key);
+            return self.release_orphaned_claim(key).await;
+        };
+        let cluster = self.caches.cluster_of_machine(&machine, self.caches.owner_of(&machine).as_deref());
+        let is_paused = paused::is_paused(cluster.as_deref(), &machine.metadata);
+        if is_paused {
+            self.caches.unwritten.remove(key);
+        }
+        let machine = self.caches.unwritten.apply(machine);
         let record = match MachineRecord::from_machine(&machine) {
             Ok(record) => record,
             Err(reason) => return self.refuse(&self.observe(machine, MachineRecord::default()), reason).await,
         };
         let context = self.observe(machine, record);
-        if paused::is_paused(context.cluster.as_deref(), &context.machine.metadata) {
+        if is_paused {
             let reported = status::existing_conditions(&context.machine);
-            self.update_status(&context, &reported).await?;
+            self.write_status(&context, &self.status(&context, &reported)).await?;
             return Ok(Outcome::AwaitChange);
         }
         let Plan { step, mut conditions, mut requeue_after } = self.decide(&context).await?;
@@ -169,11 +181,11 @@ impl Reconciler for MachineReconciler {
             // The write triggers the next reconcile at once, which then reports the conditions.
             return Ok(outcome(requeue_after));
         }
-        self.update_status(&context, &conditions).await?;
+        let delay = self.report(&context, &conditions, waits).await?;
         for report in events::from_conditions(&conditions) {
             self.emit_warning(&context, report.action, report.reason, report.note).await;
         }
-        Ok(outcome(requeue_after))
+        Ok(outcome(requeue_after).requeue_within(delay))
     }
 }
 

@@ -8,8 +8,9 @@ use manager::{ErrorCategory, ObjectKey, ReconcileError, secrets};
 
 use super::{
     MachineContext, MachineReconciler, console,
-    decide::{Blocked, Decision, Fact, Facts, Plan, ReadError, Reading, Step, blocked, decide},
+    decide::{Blocked, Decision, Fact, Facts, Plan, ReadError, Reading, blocked, decide},
     media, permits,
+    vm_cache::CachedVm,
 };
 use crate::{
     api::{DCSMachine, condition_types},
@@ -18,7 +19,7 @@ use crate::{
         ip_claims::{self, RecordedAddresses},
         machine::{MachineRecord, is_queued, vm_name},
     },
-    site::Site,
+    site::{Purpose, Site},
 };
 
 impl MachineReconciler {
@@ -83,19 +84,23 @@ impl MachineReconciler {
             boot_digest: Reading::Unread,
             address: context.address.as_ref().map(|address| &address.spec),
         };
-        let mut is_cached = false;
+        let mut cached: Option<CachedVm> = None;
         for _ in 0..MAX_READS {
             match decide(&facts) {
-                // A cached VM is enough to keep waiting; read the VM again before acting.
-                Decision::Plan(plan) if is_cached && plan.step != Step::Wait => {
-                    self.read(context, Fact::Vm, &mut facts).await?;
-                    is_cached = false;
+                Decision::Plan(plan) if cached.as_ref().is_none_or(|vm| vm.is_enough_for(&plan.step, facts.now)) => {
+                    return Ok(plan);
                 }
-                Decision::Plan(plan) => return Ok(plan),
-                Decision::Need(Fact::Vm) => match self.vm_cache.get(context, state_of(&facts.task), facts.now) {
-                    Reading::Unread => self.read(context, Fact::Vm, &mut facts).await?,
-                    known => (facts.vm, is_cached) = (known, true),
-                },
+                Decision::Plan(_) => {
+                    cached = None;
+                    self.read(context, Fact::Vm, &mut facts).await?;
+                }
+                Decision::Need(Fact::Vm) => {
+                    cached = self.vm_cache.get(context, state_of(&facts.task), facts.now);
+                    match &cached {
+                        Some(known) => facts.vm = Reading::Known(known.vm.clone()),
+                        None => self.read(context, Fact::Vm, &mut facts).await?,
+                    }
+                }
                 Decision::Need(fact) => self.read(context, fact, &mut facts).await?,
             }
         }
@@ -107,7 +112,7 @@ impl MachineReconciler {
             facts.boot_digest = Reading::Known(self.boot_digest(context).await?);
             return Ok(());
         }
-        let site = self.site(context).await?.map_err(|(condition, _)| ReadError::Unavailable(condition));
+        let site = self.site(context, Purpose::Read).await?.map_err(|(condition, _)| ReadError::Unavailable(condition));
         match fact {
             Fact::Vm => {
                 facts.vm = read(&site, async |site| site.find_vm(&context.vm_urn()).await).await.into();
@@ -146,12 +151,16 @@ impl MachineReconciler {
     }
 
     /// Returns the site of the machine's cluster, or the condition that explains why it is unavailable.
-    pub(super) async fn site(&self, context: &MachineContext) -> Result<Result<Site, Blocked>, ReconcileError> {
+    pub(super) async fn site(
+        &self,
+        context: &MachineContext,
+        purpose: Purpose,
+    ) -> Result<Result<Site, Blocked>, ReconcileError> {
         let Some(infra) = context.infra.as_deref() else {
             let message = "the DCSCluster of the machine does not exist";
             return Ok(Err(blocked(condition_types::PROVISIONED, "DCSClusterNotFound", message)));
         };
-        let site = self.sites.of_cluster(infra, &self.secrets).await?;
+        let site = self.sites.of_cluster(infra, &self.secrets, purpose).await?;
         Ok(site.map_err(|error| blocked(condition_types::PROVISIONED, error.reason(), error.to_string())))
     }
 }

@@ -19,6 +19,21 @@ use crate::{
 /// Reason of the condition on a machine whose record cannot be parsed.
 pub const UNREADABLE: &str = "RecordUnreadable";
 
+/// Reasons of the steps that every machine takes.
+const STEPS: [&str; 11] = [
+    "WaitingForOwner",
+    "WaitingForClusterInfrastructure",
+    "WaitingForBootstrapData",
+    "WaitingForDeployPermit",
+    "Creating",
+    "Moving",
+    "Attaching",
+    "AttachingMedia",
+    "Starting",
+    "Detaching",
+    "DetachingMedia",
+];
+
 /// Returns the status of the machine.
 pub fn status(
     machine: &DCSMachine,
@@ -62,6 +77,23 @@ pub fn status(
         observed_generation: machine.metadata.generation,
         ready: Some(provisioned),
     }
+}
+
+/// Returns whether a status differs from the stored one only in the progress of a machine without problems.
+pub fn is_progress(machine: &DCSMachine, status: &DCSMachineStatus) -> bool {
+    let before = machine.status.clone().unwrap_or_default();
+    let has_reason =
+        |condition: &Condition, reasons: &[&str]| reasons.contains(&condition.reason.as_deref().unwrap_or_default());
+    let is_normal = |condition: &Condition| match condition.type_.as_str() {
+        common::PAUSED => condition.status == "False",
+        STALLED => false,
+        _ => condition.status == "True" || has_reason(condition, &STEPS) || has_reason(condition, &["WaitingForNode"]),
+    };
+    *status != before
+        && machine.metadata.deletion_timestamp.is_none()
+        && status.ready.unwrap_or_default() == before.ready.unwrap_or_default()
+        && status.conditions.iter().any(|condition| has_reason(condition, &STEPS))
+        && before.conditions.iter().chain(&status.conditions).all(is_normal)
 }
 
 /// Returns the host name of the guest.

@@ -1,21 +1,22 @@
 //! Short-lived cache of VMs read from the site.
 //!
-//! While a machine is being created, writes to its object trigger bursts of reconciles. Those that only wait use the
-//! cached VM instead of reading it from the site.
+//! The steps that start a new machine follow each other within seconds, and each write triggers more reconciles. They share
+//! one read of the VM.
 
 use std::collections::HashMap;
 
 use cluster_api::conditions::ConditionUpdate;
-use dcs_proto::v1::{self, TaskState};
+use dcs_proto::v1::{self, PowerState, TaskState};
 use jiff::{SignedDuration, Timestamp};
 use manager::ObjectKey;
 use parking_lot::Mutex;
 
-use super::{MachineContext, decide::Reading};
-use crate::records::machine::MachineRecord;
+use super::{MachineContext, decide::Step};
 
-/// Lifetime of a cached VM. It is shorter than the poll interval for short tasks.
+/// Time for which a cached VM is enough to keep waiting. It is shorter than the poll interval for short tasks.
 const LIFETIME: SignedDuration = SignedDuration::from_millis(1500);
+/// Time for which it is enough to give a new VM its boot medium and to take that away again.
+const BOOT_LIFETIME: SignedDuration = SignedDuration::from_secs(15);
 
 /// Cache of recently read VMs by machine.
 #[derive(Default)]
@@ -23,42 +24,61 @@ pub(super) struct VmCache {
     entries: Mutex<HashMap<ObjectKey, CachedVm>>,
 }
 
-struct CachedVm {
+/// A VM as it was read.
+#[derive(Clone)]
+pub(super) struct CachedVm {
+    /// `None` if it does not exist.
+    pub(super) vm: Option<v1::Machine>,
     at: Timestamp,
     key: CacheKey,
-    vm: Option<v1::Machine>,
+    /// Whether the boot medium of the machine had yet to be deleted.
+    is_new: bool,
 }
 
-/// State of a machine at the time of a read. Any change to the VM or its disks by this provider, and the end of any
-/// task, changes it and thereby invalidates the cached VM.
-#[derive(PartialEq)]
+/// State of a machine at the time of a read. The end of a task and a change of its disks invalidate the cached VM.
+#[derive(Clone, PartialEq)]
 struct CacheKey {
     urn: String,
-    record: MachineRecord,
-    task: Option<TaskState>,
+    is_task_running: bool,
     /// Condition of the persistent disks as reported by the pool.
     disks: Option<ConditionUpdate>,
 }
 
 impl CacheKey {
     fn of(context: &MachineContext, task: Option<TaskState>) -> Self {
-        Self { urn: context.vm_urn(), record: context.record.clone(), task, disks: context.disks() }
+        Self { urn: context.vm_urn(), is_task_running: task == Some(TaskState::Running), disks: context.disks() }
+    }
+}
+
+impl CachedVm {
+    /// Returns whether a step can rest on this read. No step that stops or deletes something does.
+    pub(super) fn is_enough_for(&self, step: &Step, now: Timestamp) -> bool {
+        let is_new_and = |state| self.is_new && self.vm.as_ref().is_some_and(|vm| vm.state() == state);
+        match step {
+            Step::Wait => self.is_younger(LIFETIME, now) || is_new_and(PowerState::Running),
+            Step::AttachMedia | Step::PowerOn => is_new_and(PowerState::Stopped),
+            Step::DetachMedia => is_new_and(PowerState::Running),
+            _ => false,
+        }
+    }
+
+    fn is_younger(&self, lifetime: SignedDuration, now: Timestamp) -> bool {
+        let age = now.duration_since(self.at);
+        !age.is_negative() && age < lifetime
+    }
+
+    fn is_valid(&self, now: Timestamp) -> bool {
+        self.is_younger(if self.is_new { BOOT_LIFETIME } else { LIFETIME }, now)
     }
 }
 
 impl VmCache {
-    /// Returns the VM if it was read within [`LIFETIME`] and the state of the machine has not changed since. `task` is
-    /// the current state of the recorded task.
-    pub(super) fn get(
-        &self,
-        context: &MachineContext,
-        task: Option<TaskState>,
-        now: Timestamp,
-    ) -> Reading<Option<v1::Machine>> {
+    /// Returns the VM if it was read recently and the state of the machine has not changed since. `task` is the current
+    /// state of the recorded task.
+    pub(super) fn get(&self, context: &MachineContext, task: Option<TaskState>, now: Timestamp) -> Option<CachedVm> {
         let entries = self.entries.lock();
-        let cached = entries.get(&context.key).filter(|cached| is_valid(cached, now));
-        let cached = cached.filter(|cached| cached.key == CacheKey::of(context, task));
-        cached.map_or(Reading::Unread, |cached| Reading::Known(cached.vm.clone()))
+        let cached = entries.get(&context.key).filter(|cached| cached.is_valid(now));
+        cached.filter(|cached| cached.key == CacheKey::of(context, task)).cloned()
     }
 
     /// Caches a VM and removes expired ones.
@@ -69,15 +89,18 @@ impl VmCache {
         vm: Option<v1::Machine>,
         now: Timestamp,
     ) {
+        let media = context.record.media.as_ref();
+        let is_new = context.machine.metadata.deletion_timestamp.is_none()
+            && media.map_or(context.machine.spec.provider_id.is_none(), |media| !media.deleted);
         let mut entries = self.entries.lock();
-        entries.retain(|_, cached| is_valid(cached, now));
-        entries.insert(context.key.clone(), CachedVm { at: now, key: CacheKey::of(context, task), vm });
+        entries.retain(|_, cached| cached.is_valid(now));
+        entries.insert(context.key.clone(), CachedVm { vm, at: now, key: CacheKey::of(context, task), is_new });
     }
-}
 
-fn is_valid(cached: &CachedVm, now: Timestamp) -> bool {
-    let age = now.duration_since(cached.at);
-    !age.is_negative() && age < LIFETIME
+    /// Removes the VM of a machine. Call it before a call that changes the VM.
+    pub(super) fn remove(&self, key: &ObjectKey) {
+        self.entries.lock().remove(key);
+    }
 }
 
 #[cfg(test)]
@@ -87,9 +110,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::records::machine::MachineRecord;
 
     #[test]
-    fn invalidates_vm_when_disks_are_attached() {
+    fn serves_the_start_of_a_vm_until_its_disks_change() {
         let now = Timestamp::UNIX_EPOCH;
         let context = |phase: &str| {
             let machine = json!({"apiVersion": "infrastructure.cluster.x-k8s.io/v1beta1", "kind": "DCSMachine",
@@ -114,8 +138,13 @@ mod tests {
             }
         };
         let vm_cache = VmCache::default();
-        vm_cache.insert(&context("Attaching"), None, Some(v1::Machine::default()), now);
-        assert!(matches!(vm_cache.get(&context("Attaching"), None, now), Reading::Known(_)));
-        assert!(matches!(vm_cache.get(&context("Attached"), None, now), Reading::Unread));
+        let stopped = v1::Machine { state: PowerState::Stopped.into(), ..v1::Machine::default() };
+        vm_cache.insert(&context("Attaching"), None, Some(stopped), now);
+        let cached = vm_cache.get(&context("Attaching"), None, now + LIFETIME).unwrap();
+        assert!(cached.is_enough_for(&Step::Wait, now) && cached.is_enough_for(&Step::PowerOn, now + LIFETIME));
+        assert!(!cached.is_enough_for(&Step::Wait, now + LIFETIME));
+        assert!(!cached.is_enough_for(&Step::DeleteVm(Vec::new()), now));
+        assert!(vm_cache.get(&context("Attached"), None, now).is_none());
+        assert!(vm_cache.get(&context("Attaching"), None, now + BOOT_LIFETIME).is_none());
     }
 }

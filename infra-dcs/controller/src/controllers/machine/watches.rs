@@ -55,14 +55,15 @@ pub(super) fn map_owner(old: Option<&Machine>, new: Option<&Machine>) -> Vec<Obj
         (
             machine.spec.bootstrap.data_secret_name.clone(),
             machine.node_name().is_some(),
-            // The Node becomes unready first when its VM was stopped or deleted at the site.
-            conditions::is_true(machine.conditions(), "NodeReady"),
             (machine.is_deleting(), machine.is_ready_for_termination()),
             machine.metadata.annotations.clone(),
         )
     };
+    // The Node becomes unready first when its VM was stopped or deleted at the site.
+    let is_ready = |machine: &Machine| conditions::is_true(machine.conditions(), "NodeReady");
     if let (Some(old), Some(new)) = (old, new)
         && facts(old) == facts(new)
+        && (is_ready(new) || !is_ready(old))
     {
         return Vec::new();
     }

@@ -54,7 +54,7 @@ impl PoolReconciler {
             let finalizers = pool.finalizers().iter().map(String::as_str).chain([POOL_FINALIZER]);
             patch["metadata"]["finalizers"] = finalizers.collect();
         }
-        fault::around(effect, self.writer.merge(pool, patch)).await.map(drop)
+        fault::around(effect, self.changes.merge(&self.writer, pool, patch)).await.map(drop)
     }
 
     /// Writes the claims that remain after a request to release entries, and records that it was served.
@@ -119,21 +119,13 @@ impl PoolReconciler {
         self.write_status(pool, &DCSIpHostnamePoolStatus { conditions, observed_generation, ..before }).await
     }
 
-    pub(super) async fn update_status(
-        &self,
-        pool: &DCSIpHostnamePool,
-        holders: &[PoolMachine],
-        disks: PoolDisksStatus,
-        paused: ConditionUpdate,
-    ) -> Result<(), ReconcileError> {
-        self.write_status(pool, &decide::status(pool, holders, disks, paused, self.clock.now())).await
-    }
-
-    async fn write_status(
+    pub(super) async fn write_status(
         &self,
         pool: &DCSIpHostnamePool,
         status: &DCSIpHostnamePoolStatus,
     ) -> Result<(), ReconcileError> {
-        fault::around("pool-status", self.writer.apply_status(pool, status, condition_types::OPTIONAL)).await
+        let write =
+            async |_: &DCSIpHostnamePool| self.writer.with_status(pool, status, condition_types::OPTIONAL).await;
+        fault::around("pool-status", self.changes.write(pool, write)).await.map(drop)
     }
 }

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use crate::{
     api::{
         DCSIpHostnamePool, DCSIpHostnamePoolStatus, MACHINE_FINALIZER, POOL_FINALIZER,
-        pool::{AllocationState, DiskPhase},
+        pool::{AllocationState, DiskPhase, PersistentDiskStatus},
         settle_conditions, stalled,
     },
     controllers::disks::{PoolDisksStatus, PoolMachine},
@@ -108,6 +108,25 @@ pub(super) fn status(
         allocations,
         persistent_disk_status: disks.statuses,
     }
+}
+
+/// Returns whether a status has disks that are being created or attached, and no other news of disks. Machines wait for the
+/// phases that follow.
+pub(super) fn is_progress(pool: &DCSIpHostnamePool, status: &DCSIpHostnamePoolStatus) -> bool {
+    let Some(before) = pool.status.as_ref().filter(|before| *before != status) else { return false };
+    let stored = |disk: &PersistentDiskStatus| {
+        before.persistent_disk_status.iter().find(|known| known.ip == disk.ip && known.slot == disk.slot)
+    };
+    let changed: Vec<_> = status.persistent_disk_status.iter().filter(|disk| stored(disk) != Some(disk)).collect();
+    let has_advanced = |disk: &&PersistentDiskStatus| {
+        let phases = (stored(disk).and_then(|known| known.phase), disk.phase);
+        disk.last_error.is_none()
+            && matches!(
+                phases,
+                (None, Some(DiskPhase::Creating)) | (Some(DiskPhase::Available), Some(DiskPhase::Attaching))
+            )
+    };
+    pool.metadata.deletion_timestamp.is_none() && !changed.is_empty() && changed.iter().all(has_advanced)
 }
 
 #[cfg(test)]

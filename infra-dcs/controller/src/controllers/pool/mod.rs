@@ -18,7 +18,11 @@ pub use watches::register;
 use crate::{
     api::DCSIpHostnamePool,
     caches::Caches,
-    controllers::disks::{DiskReconciler, PoolMachine},
+    controllers::{
+        disks::{DiskReconciler, PoolMachine},
+        pool_changes::PoolChanges,
+        status_delay::StatusDelay,
+    },
     records::{
         ip_claims::{self, ClaimingMachine, IpClaim},
         requests::{self, RELEASE_ENTRIES},
@@ -34,6 +38,8 @@ pub struct PoolReconciler {
     caches: Caches,
     disks: DiskReconciler,
     writer: Writer,
+    changes: PoolChanges,
+    status_delay: StatusDelay,
     events: EventRecorder,
     clock: Arc<dyn Clock>,
 }
@@ -48,11 +54,13 @@ enum ClaimsOutcome {
 
 impl PoolReconciler {
     /// Creates a reconciler over these caches.
-    pub fn new(manager: &Manager, caches: &Caches, disks: DiskReconciler) -> Self {
+    pub fn new(manager: &Manager, caches: &Caches, disks: DiskReconciler, changes: PoolChanges) -> Self {
         Self {
             caches: caches.clone(),
             disks,
             writer: manager.writer(),
+            changes,
+            status_delay: StatusDelay::new(manager.clock()),
             events: manager.events(),
             clock: manager.clock(),
         }
@@ -135,9 +143,13 @@ impl Reconciler for PoolReconciler {
             return Ok(Outcome::AwaitChange);
         }
         self.emit_warnings(&pool, &holders, &disks).await;
-        self.update_status(&pool, &holders, disks, paused::condition(paused.map(AsRef::as_ref), &pool.metadata))
-            .await?;
-        Ok(requeue_after.map_or(Outcome::AwaitChange, Outcome::Requeue))
+        let paused = paused::condition(paused.map(AsRef::as_ref), &pool.metadata);
+        let status = decide::status(&pool, &holders, disks, paused, self.clock.now());
+        let delay = self.status_delay.remaining(key, decide::is_progress(&pool, &status));
+        if delay.is_none() {
+            self.write_status(&pool, &status).await?;
+        }
+        Ok(Outcome::AwaitChange.requeue_within(requeue_after).requeue_within(delay))
     }
 }
 

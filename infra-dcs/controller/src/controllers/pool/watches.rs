@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use cluster_api::{paused, v1beta2::Cluster};
-use kube::ResourceExt;
 use manager::{Enqueuer, Manager, ObjectKey};
 
 use super::PoolReconciler;
@@ -83,12 +82,5 @@ fn map_cluster(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) ->
 
 /// Returns the pools that record volumes at the site of a cluster.
 fn pools_with_volumes_of(caches: &Caches, infra: &DCSCluster) -> Vec<ObjectKey> {
-    let name = infra.name_any();
-    let mut pools = caches.pools.all();
-    pools.retain(|pool| {
-        pool.namespace() == infra.namespace()
-            && crate::records::disks::from_pool(pool)
-                .is_ok_and(|disks| disks.values().any(|record| record.cluster == name))
-    });
-    pools.iter().map(|pool| ObjectKey::of(&**pool)).collect()
+    caches.pools_of_infra(infra).iter().map(|pool| ObjectKey::of(&**pool)).collect()
 }

@@ -21,7 +21,7 @@ use crate::{
         },
     },
     records::disks::DiskRecords,
-    site::Site,
+    site::{Purpose, Site},
 };
 
 /// Data read from the sites during one reconcile, so that each object is read once.
@@ -137,7 +137,7 @@ impl DiskReconciler {
         if let Some(known) = readings.sites.get(&name) {
             return Ok(known.clone());
         }
-        let site = self.sites.of_cluster(infra, &self.secrets).await?.map_err(|error| {
+        let site = self.sites.of_cluster(infra, &self.secrets, Purpose::Read).await?.map_err(|error| {
             let refused = MachineError::new(Reason::Credentials, error.to_string());
             match error {
                 CredentialsError::NotFound(secret) => refused.about(CREDENTIALS, secret),

@@ -41,7 +41,10 @@ impl MachineReconciler {
             return Ok(Err(blocked(condition_types::MEDIA, "SecretNotFound", message)));
         };
         let name = owner.spec.bootstrap.data_secret_name.clone().unwrap_or_default();
-        let Some(bootstrap) = self.secrets.get(&context.key.with_name(&name)).await? else { return Ok(missing(&name)) };
+        // Machines can share boot data, whose token may have been replaced a moment ago.
+        let Some(bootstrap) = self.secrets.get_live(&context.key.with_name(&name)).await? else {
+            return Ok(missing(&name));
+        };
         let Some(value) = secrets::value(&bootstrap, "value") else {
             return Ok(Err(blocked(
                 condition_types::MEDIA,

@@ -7,6 +7,8 @@ mod boot_media;
 mod encryption_key;
 mod vm;
 
+use std::time::Duration;
+
 use cluster_api::{conditions::ConditionUpdate, paused};
 use dcs_proto::v1;
 use jiff::Timestamp;
@@ -24,12 +26,14 @@ use crate::{
         self, DCSIpHostnamePool, DCSMachine, DCSMachineStatus, MACHINE_FINALIZER, POOL_FINALIZER, condition_types,
         pool::PoolEntry,
     },
+    controllers::status_delay::DELAY,
     guest,
     records::{
         ip_claims::{self, EntryChoice, IpClaim, IpClaims},
         machine::{Attempt, MachineRecord, Restart, Shutdown, Task, TaskProgress, Work},
         requests,
     },
+    site::Purpose,
 };
 
 /// Names of all effects of this controller. Crash tests interrupt the controller at each of them.
@@ -44,6 +48,7 @@ pub const EFFECTS: &[&str] = &[
     "machine-release-address-claim",
     "machine-retain-address-claim",
     "machine-warn",
+    "machine-record-waiting",
     "machine-record-placement",
     "machine-begin-attempt",
     "machine-create-encryption-secret",
@@ -98,6 +103,9 @@ impl MachineReconciler {
     /// Carries out one step. Refusals of the site are returned as conditions, failures of the API server as errors.
     pub(super) async fn act(&self, context: &MachineContext, step: Step) -> StepResult {
         if let Some((effect, record)) = changed_record(&context.record, &step, self.clock.now()) {
+            if matches!(step, Step::RecordEntry(_)) && context.pool.is_some() && context.record.attempt.is_none() {
+                return self.record_later(effect, context, &record).await;
+            }
             return fault::around(effect, self.patch(context, &record, json!({}))).await;
         }
         match step {
@@ -127,14 +135,15 @@ impl MachineReconciler {
             }
             Step::SetProviderId => {
                 let id = guest::provider_id(&context.key.name);
-                let record = MachineRecord { task: None, ..context.record.clone() };
+                let started_at = context.record.started_at.or(Some(self.clock.now()));
+                let record = MachineRecord { task: None, started_at, ..context.record.clone() };
                 fault::around("machine-provision", self.patch(context, &record, json!({"providerID": id}))).await
             }
             Step::BeginAttempt => {
                 let attempt = Some(Attempt::first(self.new_id()?, self.clock.now()));
-                // The next step chooses the datastores for this attempt.
+                // The next step chooses the datastores for this attempt, and writes both.
                 let record = MachineRecord { attempt, placement: None, ..context.record.clone() };
-                fault::around("machine-begin-attempt", self.patch(context, &record, json!({}))).await
+                self.record_later("machine-begin-attempt", context, &record).await
             }
             Step::NextAttempt(attempt) => self.next_attempt(context, attempt).await,
             step => self.act_at_site(context, step).await,
@@ -142,7 +151,7 @@ impl MachineReconciler {
     }
 
     async fn act_at_site(&self, context: &MachineContext, step: Step) -> StepResult {
-        let site = match self.site(context).await? {
+        let site = match self.site(context, Purpose::Change).await? {
             Ok(site) => site,
             Err(blocked) => return Ok(Some(blocked)),
         };
@@ -170,9 +179,9 @@ impl MachineReconciler {
             }
             let (name, value) = ip_claims::to_annotation(&held);
             let patch = json!({"metadata": {"annotations": {name: value}, "finalizers": finalizers}});
-            fault::around("machine-claim-entry", self.writer.merge(pool, patch)).await
+            fault::around("machine-claim-entry", self.writer.merge(pool, patch)).await.map(Some)
         };
-        self.pool_changes.write(pool, write).await.map(|()| None)
+        self.pool_changes.write(pool, write).await.map(|_| None)
     }
 
     /// Returns the address of the chosen entry, or of another one if a machine has claimed it since the decision. A
@@ -233,9 +242,9 @@ impl MachineReconciler {
             }
             let (name, value) = ip_claims::to_annotation(&held);
             let patch = json!({"metadata": {"annotations": {name: value}}});
-            fault::around(effect, self.writer.merge(pool, patch)).await
+            fault::around(effect, self.writer.merge(pool, patch)).await.map(Some)
         };
-        self.pool_changes.write(pool, write).await.map(|()| None)
+        self.pool_changes.write(pool, write).await.map(|_| None)
     }
 
     /// Emits a warning Event for a problem that needs attention.
@@ -243,19 +252,36 @@ impl MachineReconciler {
         fault::around("machine-warn", self.events.warning(&*context.machine, action, reason, note)).await;
     }
 
-    /// Writes the status with these conditions.
-    pub(super) async fn update_status(
+    /// Writes the status with these conditions, and the unwritten record of a machine that waits. Returns a delay if that
+    /// is left to a later reconcile.
+    pub(super) async fn report(
         &self,
         context: &MachineContext,
         reported: &[ConditionUpdate],
-    ) -> Result<(), ReconcileError> {
+        waits: bool,
+    ) -> Result<Option<Duration>, ReconcileError> {
+        let status = self.status(context, reported);
+        let delay = self.status_delay.remaining(&context.key, status::is_progress(&context.machine, &status));
+        let unwritten = self.caches.unwritten.since(&context.key).filter(|_| waits);
+        let age = unwritten.map(|since| self.clock.now().duration_since(since).unsigned_abs());
+        let record_delay = age.and_then(|age| DELAY.checked_sub(age)).filter(|left| delay.is_some() && !left.is_zero());
+        if unwritten.is_some() && record_delay.is_none() {
+            fault::around("machine-record-waiting", self.patch(context, &context.record, json!({}))).await?;
+        }
+        if delay.is_none() {
+            self.write_status(context, &status).await?;
+        }
+        Ok(delay.into_iter().chain(record_delay).min())
+    }
+
+    /// Returns the status with these conditions.
+    pub(super) fn status(&self, context: &MachineContext, reported: &[ConditionUpdate]) -> DCSMachineStatus {
         let paused = paused::condition(context.cluster.as_deref(), &context.machine.metadata);
         let mut reported = reported.to_vec();
         if !reported.iter().any(|condition| condition.type_ == condition_types::DISKS) {
             reported.extend(context.disks());
         }
-        let status = status::status(&context.machine, &context.record, paused, &reported, self.clock.now());
-        self.write_status(context, &status).await
+        status::status(&context.machine, &context.record, paused, &reported, self.clock.now())
     }
 
     pub(super) async fn write_status(
@@ -278,6 +304,12 @@ impl MachineReconciler {
         fault::around(effect, self.patch(context, &record, json!({}))).await
     }
 
+    /// Changes the record without a write of its own. See [`crate::records::unwritten`] for the changes that allow it.
+    async fn record_later(&self, effect: &'static str, context: &MachineContext, record: &MachineRecord) -> StepResult {
+        fault::around(effect, async { self.caches.unwritten.insert(&context.machine, record, self.clock.now()) }).await;
+        Ok(None)
+    }
+
     async fn patch(&self, context: &MachineContext, record: &MachineRecord, spec: Value) -> StepResult {
         self.write(context, record, spec).await.map(|_| None)
     }
@@ -295,7 +327,9 @@ impl MachineReconciler {
         if spec.as_object().is_some_and(|fields| !fields.is_empty()) {
             patch["spec"] = spec;
         }
-        self.writer.merge(&*context.machine, patch).await
+        let written = self.writer.merge(&*context.machine, patch).await?;
+        self.caches.unwritten.remove(&context.key);
+        Ok(written)
     }
 
     /// Generates the ID of an attempt, a random UUID.

@@ -39,8 +39,12 @@ impl MachineReconciler {
         {
             (Err((reason, message)), Some(attempt)) => self.retry(context, attempt, reason, message).await,
             (Err((reason, message)), None) => Ok(Some(blocked(condition_types::PROVISIONED, reason, message))),
-            (Ok(placement), _) => {
+            (Ok(placement), Some(_)) => {
                 self.record("machine-record-placement", context, |record| record.placement = Some(placement)).await
+            }
+            (Ok(placement), None) => {
+                let record = MachineRecord { placement: Some(placement), ..context.record.clone() };
+                self.record_later("machine-record-placement", context, &record).await
             }
         }
     }
@@ -94,7 +98,8 @@ impl MachineReconciler {
             async move { client.create_machine(request).await }
         });
         match fault::around("machine-create", call).await {
-            Err(error) if matches!(error.reason, Reason::Capacity | Reason::Placement) => {
+            // The VM template or a port group may have been replaced by another of the same name.
+            Err(error) if matches!(error.reason, Reason::Capacity | Reason::Placement | Reason::NotFound) => {
                 let (condition, _) = blocked_by_error(condition_types::PROVISIONED, "creating the VM", &error);
                 let Some(attempt) = &context.record.attempt else { return Ok(None) };
                 self.retry(context, attempt, &condition.reason, condition.message).await
@@ -128,6 +133,7 @@ impl MachineReconciler {
 
     /// Writes the owner mark of the VM again. A site that refuses it is not asked a second time.
     pub(super) async fn mark(&self, context: &MachineContext, site: &Site) -> StepResult {
+        self.vm_cache.remove(&context.key);
         let owner = self.owner_mark(context).await?;
         let call = site.call(|mut client, session| {
             let request = v1::MarkMachineRequest { session, urn: context.vm_urn(), owner: Some(owner.clone()) };
@@ -158,6 +164,10 @@ impl MachineReconciler {
             }
             step => return Err(unexpected(step)),
         };
+        // The start that follows the attachment does not depend on what the drive reports.
+        if *step != Step::AttachMedia || context.record.started_at.is_some() {
+            self.vm_cache.remove(&context.key);
+        }
         match self.start_task(context, site, step).await? {
             Err(error) if *step == Step::AttachMedia && error.is_about(RUNNING_DRIVE) && !attaches_late(context) => {
                 let note = |record: &mut MachineRecord| record.media.iter_mut().for_each(|media| media.on_power = true);
@@ -171,19 +181,19 @@ impl MachineReconciler {
             Err(error) => Ok(Some(blocked_by_error(condition_of(work), doing, &error))),
             Ok(task) => {
                 let now = self.clock.now();
-                self.record(effect, context, |record| {
-                    record.task = task_record(&task, work, now);
-                    match work {
-                        Work::PowerOn => record.started_at = record.started_at.or(Some(now)),
-                        Work::AttachMedia => {
-                            record.media.iter_mut().for_each(|media| media.attached_at = Some(now));
-                        }
-                        Work::Reset => record.media.iter_mut().for_each(|media| media.reset_at = Some(now)),
-                        Work::Move => record.moved = true,
-                        _ => {}
-                    }
-                })
-                .await
+                let mut record = MachineRecord { task: task_record(&task, work, now), ..context.record.clone() };
+                let is_first_start = work == Work::PowerOn && context.machine.spec.provider_id.is_none();
+                match work {
+                    Work::PowerOn => record.started_at = record.started_at.or(Some(now)),
+                    Work::AttachMedia => record.media.iter_mut().for_each(|media| media.attached_at = Some(now)),
+                    Work::Reset => record.media.iter_mut().for_each(|media| media.reset_at = Some(now)),
+                    Work::Move => record.moved = true,
+                    _ => {}
+                }
+                if is_first_start || work == Work::DetachMedia {
+                    return self.record_later(effect, context, &record).await;
+                }
+                fault::around(effect, self.patch(context, &record, json!({}))).await
             }
         }
     }

@@ -376,6 +376,22 @@ fn round_trips_record_and_rejects_unreadable_one() {
     }
 }
 
+#[rstest]
+#[case::next_step("Creating", "Starting", true)]
+#[case::same_step("Creating", "Creating", false)]
+#[case::new_problem("Creating", "TaskFailed", false)]
+#[case::solved_problem("TaskFailed", "Starting", false)]
+fn delays_only_progress(#[case] before: &str, #[case] after: &str, #[case] expected: bool) {
+    let mut fixture = Fixture::running();
+    fixture.machine.spec.provider_id = None;
+    let status = |machine: &DCSMachine, reason: &str| {
+        let reported = [ConditionUpdate::new(condition_types::PROVISIONED, false, reason, "")];
+        status::status(machine, &fixture.record, paused::condition(None, &machine.metadata), &reported, now())
+    };
+    fixture.machine.status = Some(status(&fixture.machine, before));
+    assert_eq!(status::is_progress(&fixture.machine, &status(&fixture.machine, after)), expected);
+}
+
 #[test]
 fn rebuilds_status_from_record() {
     let mut fixture = Fixture::running();
