@@ -19,6 +19,7 @@ use kube::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
+pub use self::status::merge_patch;
 use crate::{
     ErrorCategory, ObjectKey, ReconcileError,
     clock::Clock,

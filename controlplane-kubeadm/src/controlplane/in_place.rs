@@ -96,16 +96,6 @@ fn apply(object: &mut Value, patch: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the merge patch that turns one value into another.
-pub fn merge_patch(from: &Value, to: &Value) -> Value {
-    let (Some(from), Some(to)) = (from.as_object(), to.as_object()) else { return to.clone() };
-    let removed = from.keys().filter(|name| !to.contains_key(*name)).map(|name| (name.clone(), Value::Null));
-    let changed = to.iter().filter(|(name, value)| from.get(*name) != Some(value));
-    removed
-        .chain(changed.map(|(name, value)| (name.clone(), merge_patch(from.get(name).unwrap_or(&Value::Null), value))))
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use rstest::rstest;
@@ -151,13 +141,5 @@ mod tests {
     fn names_a_wrong_patch_without_its_values(#[case] patch: Value, #[case] problem: &str) {
         let error = remaining_differences(&request(), &json!({"machinePatch": patch})).unwrap_err();
         assert!(error.starts_with(&format!("machinePatch {problem}")) && !error.contains("canary"), "{error}");
-    }
-
-    #[test]
-    fn merge_patch_removes_and_changes_fields() {
-        let (mut from, to) = (json!({"a": {"b": 1, "c": [1]}, "d": 1}), json!({"a": {"c": [2], "e": {}}}));
-        let patch = merge_patch(&from, &to);
-        json_patch::merge(&mut from, &patch);
-        assert_eq!(from, to);
     }
 }

@@ -19,21 +19,25 @@ pub(super) fn difference(found: &Value, desired: &Value, optional: &[&str]) -> O
         let added = own.iter().filter(|condition| of_type(found, condition).is_none()).cloned();
         desired["conditions"] = kept.chain(added).collect();
     }
-    let patch = merge_patch(&fields(found), &fields(&desired));
+    let patch = changed_fields(&fields(found), &fields(&desired));
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-/// Returns the fields of a status; one that was never written has none.
-fn fields(status: &Value) -> Map<String, Value> {
-    status.as_object().cloned().unwrap_or_default()
+/// Returns the merge patch (RFC 7386) between two objects.
+pub fn merge_patch(from: &Value, to: &Value) -> Value {
+    Value::Object(changed_fields(&fields(from), &fields(to)))
 }
 
-/// Returns the merge patch (RFC 7386) between two objects.
-fn merge_patch(from: &Map<String, Value>, to: &Map<String, Value>) -> Map<String, Value> {
+/// Returns the fields of an object. A status that was never written has none.
+fn fields(object: &Value) -> Map<String, Value> {
+    object.as_object().cloned().unwrap_or_default()
+}
+
+fn changed_fields(from: &Map<String, Value>, to: &Map<String, Value>) -> Map<String, Value> {
     let removed = from.keys().filter(|field| !to.contains_key(*field)).map(|field| (field.clone(), Value::Null));
     let changed = to.iter().filter(|(field, value)| from.get(*field) != Some(value)).map(|(field, value)| {
         let change = match (from.get(field), value) {
-            (Some(Value::Object(from)), Value::Object(to)) => json!(merge_patch(from, to)),
+            (Some(Value::Object(from)), Value::Object(to)) => json!(changed_fields(from, to)),
             _ => value.clone(),
         };
         (field.clone(), change)
@@ -73,6 +77,14 @@ mod tests {
     struct FleetVersion {
         version: String,
         replicas: Option<i32>,
+    }
+
+    #[test]
+    fn merge_patch_removes_and_changes_fields() {
+        let (mut from, to) = (json!({"a": {"b": 1, "c": [1]}, "d": 1}), json!({"a": {"c": [2], "e": {}}}));
+        let patch = merge_patch(&from, &to);
+        json_patch::merge(&mut from, &patch);
+        assert_eq!(from, to);
     }
 
     fn definition() -> Value {

@@ -9,7 +9,7 @@ use kube::{
     api::{Patch, PatchParams},
 };
 use kubeadm::api::v1beta2::KubeadmConfig;
-use manager::{ErrorCategory, ObjectKey, ReconcileError, extensions::Handler, fault};
+use manager::{ErrorCategory, ObjectKey, ReconcileError, extensions::Handler, fault, writer::merge_patch};
 use serde_json::{Value, json};
 
 use super::{
@@ -176,7 +176,7 @@ impl Actor {
         if compare::config_matches(desired, &config.spec.0) && config.spec.0.init_configuration.is_none() {
             return Ok(());
         }
-        self.writer.merge_spec(&config, &in_place::merge_patch(&json!(config.spec), spec)).await.map(drop)
+        self.writer.merge_spec(&config, &merge_patch(&json!(config.spec), spec)).await.map(drop)
     }
 }
 
