@@ -32,11 +32,14 @@ struct CachedMetadata {
     last_cleanup: Duration,
 }
 
+/// The API resource of a kind with the time of its next read; locked during a read.
+type CachedResource = Arc<tokio::sync::Mutex<Option<(Duration, ApiResource)>>>;
+
 /// Reads and writes objects of kinds that are known only by reference.
 pub struct ExternalObjects {
     client: Client,
     clock: Arc<dyn Clock>,
-    resources: Mutex<HashMap<(String, String), (Duration, ApiResource)>>,
+    resources: Mutex<HashMap<(String, String), CachedResource>>,
     metadata: Mutex<CachedMetadata>,
 }
 
@@ -48,10 +51,12 @@ impl ExternalObjects {
 
     /// Returns the API resource of a kind, in the version that implements the contract.
     pub async fn resource(&self, group: &str, kind: &str) -> Result<ApiResource, ReconcileError> {
+        let cached = Arc::clone(self.resources.lock().entry((group.to_owned(), kind.to_owned())).or_default());
+        // Reconciles that need the kind at the same time share one read.
+        let mut cached = cached.lock().await;
         let now = self.clock.monotonic();
-        let cache_key = (group.to_owned(), kind.to_owned());
-        if let Some((read, resource)) = self.resources.lock().get(&cache_key)
-            && now.saturating_sub(*read) < CACHE_TTL
+        if let Some((expiry, resource)) = &*cached
+            && now < *expiry
         {
             return Ok(resource.clone());
         }
@@ -63,8 +68,9 @@ impl ExternalObjects {
             Ok(found) => found,
             // A version that was served a while ago most likely still is.
             Err(error) => {
-                let resource = self.resources.lock().get(&cache_key).map(|(_, resource)| resource.clone());
-                return resource.ok_or_else(|| error.into());
+                let Some((expiry, resource)) = &mut *cached else { return Err(error.into()) };
+                *expiry = self.clock.monotonic() + CRD_RETRY;
+                return Ok(resource.clone());
             }
         };
         let Some(definition) = found else {
@@ -78,7 +84,7 @@ impl ExternalObjects {
         })?;
         let version = label.split('_').max_by_key(|version| Version::parse(version).priority()).unwrap_or(label);
         let resource = ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), &plural);
-        self.resources.lock().insert(cache_key, (now, resource.clone()));
+        *cached = Some((now + CACHE_TTL, resource.clone()));
         Ok(resource)
     }
 

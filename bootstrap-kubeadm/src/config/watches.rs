@@ -1,6 +1,9 @@
 //! Events that trigger a reconcile of a `KubeadmConfig`.
 
-use cluster_api::v1beta2::{Cluster, Machine, MachinePool, MachineSpec};
+use cluster_api::{
+    labels::CONTROL_PLANE,
+    v1beta2::{Cluster, Machine, MachinePool, MachineSpec, MachineStatus},
+};
 use kube::ResourceExt;
 use kubeadm::api::v1beta2;
 use manager::{Informer, Manager, ObjectKey, rechecks::has_new_spec};
@@ -20,7 +23,7 @@ pub fn register(manager: &mut Manager, settings: Settings, concurrency: usize) {
     let caches = Caches {
         configs: manager.informer(Informer::default()),
         clusters: manager.informer(Informer::default()),
-        machines: manager.informer(Informer::default().index(BY_CLUSTER, by_cluster)),
+        machines: manager.informer(Informer::default().index(BY_CLUSTER, by_cluster).trimmed(trim_machine)),
         pools: pools.then(|| manager.informer(Informer::default().index(BY_CLUSTER, pool_by_cluster))),
     };
     let rechecks = manager.rechecks(&caches.clusters);
@@ -33,6 +36,18 @@ pub fn register(manager: &mut Manager, settings: Settings, concurrency: usize) {
     if let Some(pools) = &pools {
         controller.watches(pools, map_machine_pool_to_config);
     }
+}
+
+/// Keeps what [`Owner::from_machine`] reads of the status, labels and annotations of a machine. Its conditions take most
+/// of its memory.
+fn trim_machine(machine: &mut Machine) {
+    machine.status = machine.status.take().map(|MachineStatus { initialization, node_ref, .. }| MachineStatus {
+        initialization,
+        node_ref,
+        ..MachineStatus::default()
+    });
+    machine.metadata.annotations = None;
+    machine.metadata.labels = machine.is_control_plane().then(|| [(CONTROL_PLANE.to_owned(), String::new())].into());
 }
 
 /// Returns the index values of a machine: its cluster.

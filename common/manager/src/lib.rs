@@ -78,6 +78,7 @@ pub mod rechecks;
 mod run;
 pub mod secrets;
 mod shutdown;
+mod status_delay;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tls;
@@ -100,6 +101,7 @@ pub use crate::{
     own_cluster::InCluster,
     run::RunningManager,
     shutdown::Shutdown,
+    status_delay::StatusDelay,
     webhook::Webhooks,
     worker::{Enqueuer, Reconciler},
     writer::{WritableResource, Writer},

@@ -12,6 +12,7 @@ mod objects;
 mod observe;
 mod requeue;
 mod restore;
+mod scale_up;
 mod status;
 mod unattended;
 mod unwatched;
@@ -29,8 +30,8 @@ use etcd::EtcdTimeouts;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use manager::{
-    ErrorCategory, EventRecorder, ObjectKey, Outcome, ReconcileError, Reconciler, clock::Clock, extensions::Extensions,
-    random::Random, rechecks::Rechecks, workload::WorkloadClusters,
+    ErrorCategory, EventRecorder, ObjectKey, Outcome, ReconcileError, Reconciler, StatusDelay, clock::Clock,
+    extensions::Extensions, random::Random, rechecks::Rechecks, workload::WorkloadClusters,
 };
 use parking_lot::Mutex;
 
@@ -44,6 +45,7 @@ use self::{
     facts::MachineFact,
     observe::{ClusterReadiness, ManagementState},
     requeue::{DELETION_POLL, REQUEUE_AFTER_STEP},
+    scale_up::ScaleUp,
     status::{events, report::ReconcileReport},
 };
 pub(crate) use self::{
@@ -79,6 +81,7 @@ struct ControlPlaneReconciler {
     actor: Actor,
     external_objects: Arc<ExternalObjects>,
     rechecks: Rechecks,
+    status_delay: StatusDelay,
     /// Absent without the feature gate `InPlaceUpdates`.
     extensions: Option<Extensions>,
     secrets: ClusterSecrets,
@@ -103,8 +106,8 @@ struct RetainedState {
     last_success: Option<Timestamp>,
     /// When the add-ons were last found up to date, and for which desired state.
     add_ons: Option<(Duration, String)>,
-    /// Since when status details have been waiting to be written.
-    delayed_since: Option<Duration>,
+    /// The scale-up whose last step created a Machine.
+    scale_up: Option<ScaleUp>,
     /// Since when only the kubelet of a Machine has answered the probes of a restore, by name.
     without_etcd: HashMap<String, Timestamp>,
     /// Since when each reconcile has found a problem, without a new read of the Secrets.
@@ -225,12 +228,16 @@ impl ControlPlaneReconciler {
             _ => decide::next(&report.facts),
         };
         report.add_decision(&decision);
-        self.update_annotations(observed, &report.facts, &decision).await?;
+        let is_annotated = self.update_annotations(observed, &report.facts, &decision).await?;
         // After a move to another management cluster, the record of a certificate is all that shows that a Machine may
         // hold the cluster's data. One Machine needs it at once, the others get it when the control plane is complete.
         let is_recorded = |machine: &MachineFact| machine.deleting.is_none() && machine.has_served;
         if decision.next != Ok(Step::Maintain) && !report.facts.machines.iter().any(is_recorded) {
             self.record_certificate_expiry(observed, &inspection).await?;
+        }
+        if is_annotated && matches!(decision.next, Ok(Step::Create { .. })) {
+            // A creation reads the annotations, and records its intent on the current version of the control plane.
+            return Ok(Outcome::Requeue(REQUEUE_AFTER_STEP));
         }
         let performed = self.perform_step(key, observed, &inspection, report, &decision).await;
         if let (Err(error), Ok(Step::Remediate { record, .. })) = (&performed, &decision.next) {

@@ -9,13 +9,14 @@ use cluster_api::{
 };
 use kube::ResourceExt;
 use kubeadm::api::v1beta2::KubeadmConfig;
-use manager::{Informer, Manager, ObjectKey};
+use manager::{Informer, Manager, ObjectKey, StatusDelay};
 use parking_lot::Mutex;
 
 use super::{
     ControlPlaneReconciler, Settings,
     act::{Actor, secrets::ClusterSecrets},
     observe::{BY_CLUSTER, Caches, cluster_of, control_plane_of_cluster},
+    status::delay::MAX_DELAY,
     unattended,
 };
 use crate::{
@@ -47,6 +48,7 @@ pub(crate) fn register(
         actor: Actor::new(manager, Arc::clone(&external_objects), pods),
         external_objects,
         rechecks: manager.rechecks(&caches.clusters),
+        status_delay: StatusDelay::new(manager.clock(), MAX_DELAY),
         extensions: manager.feature_gates().is_enabled("InPlaceUpdates", false).then(|| manager.extensions()),
         secrets: ClusterSecrets::new(manager, settings.etcd),
         workload: manager.workload(),

@@ -30,6 +30,8 @@ pub struct Usage {
     pub resident_mib: f64,
     /// Peak of the resident memory since the start of the process, in MiB.
     pub peak_mib: f64,
+    /// Number of open files, including connections.
+    pub open_files: usize,
 }
 
 /// Usage by the name of the process.
@@ -62,7 +64,8 @@ pub fn usage((name, pid): (String, u32)) -> Result<(String, Usage)> {
         stat.rsplit_once(") ").map(|(_, rest)| rest.split_whitespace().collect::<Vec<_>>()).unwrap_or_default();
     let ticks: f64 = [11, 12].iter().filter_map(|at| fields.get(*at)?.parse::<f64>().ok()).sum();
     let (resident_mib, peak_mib) = (mebibytes("VmRSS:"), mebibytes("VmHWM:"));
-    Ok((name, Usage { cpu_seconds: ticks / TICKS_PER_SECOND, resident_mib, peak_mib }))
+    let open_files = fs::read_dir(format!("/proc/{pid}/fd"))?.count();
+    Ok((name, Usage { cpu_seconds: ticks / TICKS_PER_SECOND, resident_mib, peak_mib, open_files }))
 }
 
 /// Requests of a provider to the management API server.
@@ -195,7 +198,7 @@ mod tests {
     #[test]
     fn cpu_time_is_the_difference_and_memory_the_last_value() {
         let usage = |cpu_seconds, resident_mib, peak_mib| {
-            ByProcess::from([("core".to_owned(), Usage { cpu_seconds, resident_mib, peak_mib })])
+            ByProcess::from([("core".to_owned(), Usage { cpu_seconds, resident_mib, peak_mib, open_files: 7 })])
         };
         assert_eq!(used_since(&usage(3.0, 10.0, 12.0), &usage(4.5, 20.0, 25.0)), usage(1.5, 20.0, 25.0));
     }

@@ -60,3 +60,17 @@ fn ignores_bootstrap_config_of_other_provider() {
     assert!(map_machine_to_config(None, Some(&other)).is_empty());
     assert_eq!(by_cluster(&machine(json!({}))), ["ns/c"]);
 }
+
+#[test]
+fn trimmed_machine_is_the_same_owner() {
+    let condition = serde_json::json!({"type": "Ready", "status": "True", "reason": "Ready", "message": "",
+        "lastTransitionTime": "2026-01-01T00:00:00Z"});
+    let mut machine = Machine::new("m", MachineSpec::default());
+    machine.labels_mut().insert(CONTROL_PLANE.to_owned(), String::new());
+    let status = serde_json::json!({"conditions": [condition], "nodeRef": {"name": "n"},
+        "initialization": {"infrastructureProvisioned": true, "bootstrapDataSecretCreated": true}});
+    machine.status = Some(serde_json::from_value(status).unwrap());
+    let before = Owner::from_machine(&machine);
+    trim_machine(&mut machine);
+    assert_eq!((Owner::from_machine(&machine), machine.conditions().len()), (before, 0));
+}

@@ -21,7 +21,7 @@ use std::{
     fmt::Debug,
     hash::Hash,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -95,6 +95,8 @@ struct Shared<K> {
     subscribers: RwLock<Vec<Subscriber<K>>>,
     ready: watch::Sender<bool>,
     is_optional: bool,
+    /// Removes fields that the process does not read.
+    trim: OnceLock<fn(&mut K)>,
     /// Requests a new list.
     relist: Notify,
     /// Numbers of the last list that was started, and of the last one that is in the cache.
@@ -116,6 +118,7 @@ impl<K: CacheableResource> Informer<K> {
             subscribers: RwLock::default(),
             ready: watch::Sender::new(false),
             is_optional,
+            trim: OnceLock::new(),
             relist: Notify::new(),
             lists: Default::default(),
             invalid: RwLock::default(),
@@ -139,6 +142,13 @@ impl<K: CacheableResource> Informer<K> {
     #[must_use]
     pub fn index(self, name: &'static str, values: fn(&K) -> Vec<String>) -> Self {
         self.shared.store.write().add_index(name, values);
+        self
+    }
+
+    /// Saves memory: `trim` removes fields from each object that no user of the cache reads.
+    #[must_use]
+    pub fn trimmed(self, trim: fn(&mut K)) -> Self {
+        self.shared.trim.get_or_init(|| trim);
         self
     }
 
@@ -270,8 +280,11 @@ impl<K: CacheableResource> Informer<K> {
     /// Returns the object if it could be decoded, and records the error otherwise.
     fn decoded(&self, key: &ObjectKey, object: Decoded<K>) -> Option<Arc<K>> {
         match object.0 {
-            Ok(object) => {
+            Ok(mut object) => {
                 self.shared.invalid.write().remove(key);
+                if let Some(trim) = self.shared.trim.get() {
+                    trim(&mut object);
+                }
                 Some(Arc::new(without_unused_fields(object)))
             }
             Err(invalid) => {

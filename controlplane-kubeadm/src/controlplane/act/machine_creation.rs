@@ -40,9 +40,9 @@ impl ControlPlaneReconciler {
         template: &Value,
         init: bool,
         failure_domain: &str,
-        remediation: Option<&str>,
-    ) -> Result<(), ReconcileError> {
+    ) -> Result<Machine, ReconcileError> {
         let desired = &observed.desired;
+        let remediation = observed.annotation(REMEDIATION_IN_PROGRESS).map(String::as_str);
         // A recorded name without a Machine is from an interrupted creation. Continue it, or delete its objects if they
         // were cloned from another template.
         let name = match observed.annotation(NEXT_MACHINE).filter(|name| observed.machine(name).is_none()) {
@@ -71,7 +71,10 @@ impl ControlPlaneReconciler {
             // From now on the new Machine carries the record.
             annotations.insert(REMEDIATION_IN_PROGRESS.to_owned(), json!(null));
         }
-        self.write_annotations(observed, annotations).await
+        if !init || remediation.is_some() {
+            self.write_annotations(observed, annotations).await?;
+        }
+        Ok(created)
     }
 
     /// Chooses the name of the next Machine and records it in an annotation. After a crash the next reconcile continues

@@ -39,6 +39,7 @@ use super::{
     objects::{self, KubeadmCommand},
     observe::{ManagementState, WorkloadInspection},
     requeue::REQUEUE_AFTER_STEP,
+    scale_up::ScaleUp,
     status::report::ReconcileReport,
 };
 use crate::{
@@ -246,8 +247,12 @@ impl ControlPlaneReconciler {
                 return Ok(Outcome::Requeue(wait.requeue_delay()));
             }
         };
+        let scale_up = self.retained.lock().get_mut(key).and_then(|retained| retained.scale_up.take());
+        let scale_up = scale_up.filter(|it| matches!(step, Step::Create { .. }) && it.is_current(observed));
         if *step != Step::Maintain {
-            self.actor.confirm_machines(observed).await?;
+            if scale_up.is_none() {
+                self.actor.confirm_machines(observed).await?;
+            }
             tracing::info!(?step, "Performing a step.");
         }
         match step {
@@ -273,14 +278,16 @@ impl ControlPlaneReconciler {
             }
             Step::Create { init, failure_domain, rollout } => {
                 // Report a missing template before anything is written.
-                let template = self.read_template(observed).await?;
+                let scale_up = match scale_up {
+                    Some(scale_up) => scale_up,
+                    None => ScaleUp::new(observed, self.read_template(observed).await?),
+                };
                 if *rollout {
                     self.update_kubeadm_config(observed, inspection).await?;
                 }
-                let remediation =
-                    observed.annotation(REMEDIATION_IN_PROGRESS).filter(|_| !decision.is_remediation_over);
-                self.create_machine(observed, &template, *init, failure_domain, remediation.map(String::as_str))
-                    .await?;
+                let created = self.create_machine(observed, &scale_up.template, *init, failure_domain).await?;
+                let scale_up = Some(scale_up.with_machine(created.uid()));
+                self.retained.lock().entry(key.clone()).or_default().scale_up = scale_up;
             }
             Step::Delete { machine, leadership_transfer, rollout } => {
                 if *rollout {
@@ -311,30 +318,37 @@ impl ControlPlaneReconciler {
         Ok(Outcome::Requeue(REQUEUE_AFTER_STEP))
     }
 
-    /// Updates the annotations that record work in progress, and that the cluster has served.
+    /// Updates the annotations that record work in progress, and that the cluster has served. Returns whether any has
+    /// changed.
     pub(super) async fn update_annotations(
         &self,
         observed: &ManagementState,
         facts: &Facts,
         decision: &Decision,
-    ) -> Result<(), ReconcileError> {
+    ) -> Result<bool, ReconcileError> {
         let mut annotations = Map::new();
-        if observed.annotation(SERVED).is_none() && facts.has_serving_machine() {
+        let has_served = observed.annotation(SERVED).is_some();
+        if !has_served && facts.has_serving_machine() {
             annotations.insert(SERVED.to_owned(), json!(facts.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()));
         }
         if decision.is_remediation_over {
             annotations.insert(REMEDIATION_IN_PROGRESS.to_owned(), json!(null));
         }
         if let Some(name) = observed.annotation(NEXT_MACHINE) {
-            // The Machine exists, or it is not needed any more.
             let is_still_needed = matches!(decision.next, Ok(Step::Create { .. }) | Err(_));
-            let is_over = observed.machine(name).is_some()
-                || !is_still_needed && self.actor.delete_leftovers(&observed.desired, name).await?;
+            let is_over = match observed.machine(name) {
+                // The name of the first Machine is removed by the write that records that it serves.
+                Some(machine) => has_served || machine.is_deleting() || !annotations.is_empty(),
+                None => !is_still_needed && self.actor.delete_leftovers(&observed.desired, name).await?,
+            };
             if is_over {
                 annotations.insert(NEXT_MACHINE.to_owned(), json!(null));
             }
         }
-        if annotations.is_empty() { Ok(()) } else { self.write_annotations(observed, annotations).await }
+        if annotations.is_empty() {
+            return Ok(false);
+        }
+        self.write_annotations(observed, annotations).await.map(|()| true)
     }
 
     async fn write_annotations(

@@ -27,7 +27,7 @@ use crate::{
         v1beta2::KubeadmControlPlane,
     },
     controlplane::status::{
-        delay::{self, StatusDelay},
+        delay,
         events::WarningEvent,
         report::{self, ReconcileReport, merge_conditions},
     },
@@ -74,9 +74,7 @@ impl ControlPlaneReconciler {
         report: &ReconcileReport,
         succeeded: bool,
     ) -> Result<Option<Duration>, ReconcileError> {
-        let key = ObjectKey::of(&*observed.control_plane);
-        let delayed_since = self.retained.lock().get(&key).and_then(|retained| retained.delayed_since);
-        let mut delay = StatusDelay::new(delayed_since, self.clock.monotonic());
+        let mut changes = Vec::new();
         let mut outcome = Ok(());
         for fact in &report.facts.machines {
             let Some(machine) = observed.machine(&fact.name) else { continue };
@@ -95,18 +93,22 @@ impl ControlPlaneReconciler {
             let generation = machine.metadata.generation;
             let desired = merge_conditions(&fact.conditions, updates, removed, generation, observed.now);
             let shown = machine.conditions();
-            if desired == shown || delay.should_delay(delay::is_significant_condition_change(shown, &desired)) {
-                continue;
+            if desired != shown {
+                changes.push((machine, delay::is_significant_condition_change(shown, &desired), desired));
             }
-            // A conflict on one Machine must not keep the others, or the status, from being written.
-            outcome = outcome.and(self.actor.write_machine_conditions(machine, &desired).await);
         }
         let status = report::build_status(observed, report, succeeded);
         let shown = observed.control_plane.status.as_ref();
-        let is_delayed = shown.is_some_and(|shown| {
-            *shown == status || delay.should_delay(delay::is_significant_status_change(shown, &status))
-        });
-        if !is_delayed {
+        // A new control plane without a problem is about to create its first Machine.
+        let is_new = succeeded && !observed.certificates_in_use && observed.template.is_ok();
+        let matters = shown.map_or(!is_new, |shown| delay::is_significant_status_change(shown, &status));
+        let has_details = shown != Some(&status) && !matters || changes.iter().any(|(_, matters, _)| !matters);
+        let delay = self.status_delay.remaining(&ObjectKey::of(&*observed.control_plane), has_details);
+        for (machine, _, desired) in changes.iter().filter(|(_, matters, _)| *matters || delay.is_none()) {
+            // A conflict on one Machine must not keep the others, or the status, from being written.
+            outcome = outcome.and(self.actor.write_machine_conditions(machine, desired).await);
+        }
+        if shown != Some(&status) && (matters || delay.is_none()) {
             let write = self.actor.writer.apply_status(
                 &*observed.control_plane,
                 &status,
@@ -114,8 +116,7 @@ impl ControlPlaneReconciler {
             );
             outcome = outcome.and(fault::around("write-status", write).await);
         }
-        self.retained.lock().entry(key).or_default().delayed_since = delay.waiting_since();
-        outcome.map(|()| delay.remaining())
+        outcome.map(|()| delay)
     }
 }
 

@@ -8,42 +8,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use crate::api::{names::condition, v1beta2::KubeadmControlPlaneStatus};
 
 /// Maximum delay of a detail.
-const MAX_DELAY: Duration = Duration::from_secs(20);
+pub const MAX_DELAY: Duration = Duration::from_secs(20);
 /// Conditions of a control plane that only repeat the state of its Machines and Secrets.
 const DERIVED_CONDITIONS: [&str; 3] =
     [condition::CERTIFICATES, condition::MACHINES_READY, condition::MACHINES_UP_TO_DATE];
-
-/// Decides which changes of a report are written now.
-pub struct StatusDelay {
-    /// Since when a change has been waiting, by the monotonic clock.
-    since: Option<Duration>,
-    now: Duration,
-    has_delayed: bool,
-}
-
-impl StatusDelay {
-    /// `since` is the result of [`StatusDelay::waiting_since`] in the last reconcile.
-    pub fn new(since: Option<Duration>, now: Duration) -> Self {
-        Self { since, now, has_delayed: false }
-    }
-
-    /// Returns whether to delay this change. Changes that matter are never delayed.
-    pub fn should_delay(&mut self, is_significant: bool) -> bool {
-        let is_delayed = !is_significant && self.since.is_none_or(|since| self.now.saturating_sub(since) < MAX_DELAY);
-        self.has_delayed |= is_delayed;
-        is_delayed
-    }
-
-    /// Returns since when a change has been waiting, if one still is.
-    pub fn waiting_since(&self) -> Option<Duration> {
-        self.has_delayed.then(|| self.since.unwrap_or(self.now))
-    }
-
-    /// Returns the time until the waiting changes must be written.
-    pub fn remaining(&self) -> Option<Duration> {
-        self.waiting_since().map(|since| (since + MAX_DELAY).saturating_sub(self.now))
-    }
-}
 
 /// Whether two statuses of a control plane differ in a way that other controllers act on: counts, versions, and whether
 /// the control plane is available, healthy or changing.
@@ -100,21 +68,5 @@ mod tests {
         assert!(!is_significant_condition_change(&machine(false, "a"), &machine(false, "b")));
         assert!(is_significant_condition_change(&machine(false, "a"), &machine(true, "a")));
         assert!(is_significant_condition_change(&[], &machine(true, "a")));
-    }
-
-    #[test]
-    fn limits_the_delay_of_insignificant_changes() {
-        let seconds = Duration::from_secs;
-        let mut first = StatusDelay::new(None, seconds(100));
-        assert!(!first.should_delay(true));
-        assert_eq!((first.waiting_since(), first.remaining()), (None, None), "all is written");
-        assert!(first.should_delay(false));
-        assert_eq!(first.remaining(), Some(MAX_DELAY));
-        let mut second = StatusDelay::new(first.waiting_since(), seconds(104));
-        assert!(second.should_delay(false));
-        assert_eq!((second.waiting_since(), second.remaining()), (Some(seconds(100)), Some(seconds(16))));
-        let mut third = StatusDelay::new(second.waiting_since(), seconds(100) + MAX_DELAY);
-        assert!(!third.should_delay(false), "long enough");
-        assert_eq!(third.waiting_since(), None);
     }
 }

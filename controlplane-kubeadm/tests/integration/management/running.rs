@@ -8,7 +8,7 @@ use rstest::rstest;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::world::{CONFIGS, CONTROL_PLANES, MACHINES, TEMPLATES, World};
+use super::world::{CONFIGS, CONTROL_PLANES, INFRASTRUCTURE, MACHINES, TEMPLATES, World};
 
 const DEPLOYMENTS: &str = "apps/v1/deployments";
 
@@ -71,7 +71,7 @@ async fn records_only_a_remediation_in_progress_on_the_new_machine(#[case] time:
     let world = started(1);
     world.run_machines(1).await;
     sleep(Duration::from_secs(60)).await;
-    // The name of the new Machine is already recorded, so the reconcile that removes the record also creates it.
+    // The name of the new Machine is already recorded, so its creation cannot fail on a conflict.
     let record = json!({"machine": "cp-old", "timestamp": time, "retryCount": 2}).to_string();
     let annotations = json!({REMEDIATION_IN_PROGRESS: &record, NEXT_MACHINE: "cp-next"});
     world.patch(CONTROL_PLANES, "cp", "", json!({"metadata": {"annotations": annotations}, "spec": {"replicas": 3}}));
@@ -153,4 +153,37 @@ async fn records_the_certificate_expiry_of_the_first_machine_immediately() {
     let first = world.run_machines(1).await.remove(0);
     world.new_machine().await;
     assert!(annotation(&world, CONFIGS, &first, CERTIFICATES_EXPIRY).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn scales_up_without_further_reads_and_without_conflicts() {
+    let world = started(3);
+    world.run_machines(3).await;
+    sleep(Duration::from_secs(60)).await;
+    let count =
+        |request: &str, failed| world.requests.lock().iter().filter(|it| it.0 == request && it.1 == failed).count();
+    // The metadata of the template, and its content.
+    assert_eq!(count("get simmachinetemplates", false), 2);
+    // Before the first Machine, and before the cluster counts as initialized.
+    assert_eq!(count("list machines", false), 2);
+    assert_eq!(count("patch kubeadmcontrolplanes", true), 0);
+    assert_eq!(annotation(&world, CONTROL_PLANES, "cp", NEXT_MACHINE), None);
+}
+
+#[rstest]
+#[case::first(0)]
+#[case::second(1)]
+#[tokio::test(start_paused = true)]
+async fn replaces_a_deleted_machine_under_a_new_name_from_the_corrected_template(#[case] running: usize) {
+    let world = started(3);
+    world.run_machines(running).await;
+    let stuck = world.new_machine().await;
+    world.delete(TEMPLATES, "t");
+    world.create(TEMPLATES, json!({"metadata": {"name": "t"}, "spec": {"template": {"spec": {"size": 2}}}}));
+    world.delete(MACHINES, &stuck);
+    sleep(Duration::from_secs(5)).await;
+    world.patch(MACHINES, &stuck, "", json!({"metadata": {"finalizers": null}}));
+    let replacement = world.new_machine().await;
+    assert_ne!(replacement, stuck);
+    assert_eq!(world.get(INFRASTRUCTURE, &replacement)["spec"]["size"], 2);
 }

@@ -18,6 +18,7 @@ use kube_model::{
     DeleteParams, ListParams, NumberedSources, Options, Patch, Server, Target, WriteParams, transport::HttpServer,
 };
 use manager::testing;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::sleep};
 
@@ -44,6 +45,8 @@ pub struct Objects(pub Arc<Server>);
 pub struct World {
     objects: Objects,
     pub refusals: Arc<Refusals>,
+    /// Verb and resource of each request of the provider, and whether it failed.
+    pub requests: Arc<Mutex<Vec<(String, bool)>>>,
     pub workload: Workload,
     process: Option<JoinHandle<()>>,
 }
@@ -65,7 +68,10 @@ impl World {
         let options = Options { collects_at_once: false, ..Options::default() };
         let server = Server::new(Arc::new(NumberedSources::default()), options);
         let count = Arc::clone(&refusals);
+        let requests = Arc::<Mutex<Vec<_>>>::default();
+        let log = Arc::clone(&requests);
         let server = server.with_listener(Arc::new(move |call, error| {
+            log.lock().push((format!("{} {}", call.verb, call.target.plural), error.is_some()));
             if call.target.plural == "secrets" && call.verb != "get" && error.is_some() {
                 count.0.fetch_add(1, Ordering::Relaxed);
             }
@@ -83,7 +89,8 @@ impl World {
         for definition in core.into_iter().chain(provider).chain(others.clone()) {
             server.install_definition(&definition);
         }
-        let world = Self { objects: Objects(Arc::new(server)), refusals, workload: Workload::new(), process: None };
+        let world =
+            Self { objects: Objects(Arc::new(server)), refusals, requests, workload: Workload::new(), process: None };
         for definition in others {
             world.create("apiextensions.k8s.io/v1/customresourcedefinitions", definition);
         }

@@ -12,9 +12,9 @@ use crate::{
 
 /// Number of machines of the published size that fit on a host of the default site.
 const MACHINES_PER_HOST: usize = 100;
-/// Open files of the simulator per cluster: the listener of the load balancer, and three per connection of a provider
-/// (accepted and forwarded by the load balancer, accepted by the machine).
-const FILES_PER_CLUSTER: u64 = 16;
+/// Open files of the simulator per cluster: the listener of the load balancer, and three for each connection (accepted and
+/// forwarded by the load balancer, accepted by the machine). Core and the kubeadm providers have one each, a port-forward another.
+const FILES_PER_CLUSTER: u64 = 13;
 /// Open files per control plane machine: its listener, a health check from both sides, connections of other machines.
 const FILES_PER_CONTROL_PLANE: u64 = 6;
 /// Other open files of the simulator.

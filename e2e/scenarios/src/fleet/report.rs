@@ -113,10 +113,18 @@ fn costs(phase: &Phase, clusters: usize) -> String {
 }
 
 fn idleness(idle: &Phase) -> String {
-    let mut text = format!("  {:<24} {:>8} {:>9} {:>9} {:>9} {:>9}\n", "", "mCPU", "MiB", "reads", "writes", "leases");
+    let mut text = format!(
+        "  {:<24} {:>8} {:>9} {:>9} {:>9} {:>9} {:>9}\n",
+        "", "mCPU", "MiB", "files", "reads", "writes", "leases"
+    );
     for name in ordered(&idle.processes) {
         let used = idle.processes[name];
-        text.push_str(&format!("  {name:<24} {:>8.1} {:>9.1}", millicpu(idle, name), used.resident_mib));
+        text.push_str(&format!(
+            "  {name:<24} {:>8.1} {:>9.1} {:>9}",
+            millicpu(idle, name),
+            used.resident_mib,
+            used.open_files
+        ));
         if let Some(requests) = idle.requests.get(name) {
             text.push_str(&format!(" {:>9} {:>9} {:>9}", requests.reads(), requests.writes(), requests.leases));
         }
@@ -239,7 +247,7 @@ pub mod tests {
             conflicts,
             throttled: 0,
         };
-        let used = |cpu_seconds| Usage { cpu_seconds, resident_mib: 20.0, peak_mib: 25.0 };
+        let used = |cpu_seconds| Usage { cpu_seconds, resident_mib: 20.0, peak_mib: 25.0, open_files: 7 };
         let phase = |name: &str, each: Vec<f64>, writes| Phase {
             name: name.to_owned(),
             seconds: 100.0,
@@ -284,7 +292,7 @@ pub mod tests {
         assert_eq!(line(&text, "bootstrap-kubeadm "), ["2.00", "25.0", "3", "50", "25.0", "5", "10.00", "0"]);
         assert_eq!(line(&text, "kube-apiserver"), ["9.00", "25.0"]);
         let idle = text.split("Idle for 100 s").nth(1).unwrap();
-        assert_eq!(line(idle, "bootstrap-kubeadm "), ["20.0", "20.0", "3", "0", "1"]);
+        assert_eq!(line(idle, "bootstrap-kubeadm "), ["20.0", "20.0", "7", "3", "0", "1"]);
         let whole = text.split("From creation to delete").nth(1).unwrap();
         assert_eq!(line(whole, "bootstrap-kubeadm "), ["6.00", "25.0", "9", "60", "30.0", "6", "10.00", "0"]);
         assert_eq!(text.lines().last().unwrap().split_whitespace().last(), Some("+0.5"));

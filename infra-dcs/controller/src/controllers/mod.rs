@@ -12,10 +12,12 @@ pub mod pool;
 pub mod pool_changes;
 pub mod remediation;
 pub mod secrets;
-mod status_delay;
 pub mod template;
 
 use std::time::Duration;
+
+/// Time for which a status that only reports progress may lag behind.
+const STATUS_DELAY: Duration = Duration::from_secs(10);
 
 /// Defaults for settings that objects can override.
 #[derive(Clone, Debug)]

@@ -91,7 +91,12 @@ impl SecretReconciler {
             self.secrets.release(infra).await?;
         }
         let key = ObjectKey::of(infra).with_name(name);
-        let Some(secret) = self.secrets.cache.get_within(ACCEPTED_LOGIN_AGE, &key).await? else { return Ok(None) };
+        let secret = match self.secrets.cache.get_within(ACCEPTED_LOGIN_AGE, &key).await? {
+            // A deleted Secret may have been replaced since it was cached.
+            Some(cached) if cached.metadata.deletion_timestamp.is_some() => self.secrets.cache.get_live(&key).await?,
+            cached => cached,
+        };
+        let Some(secret) = secret else { return Ok(None) };
         if let Some(deleted) = &secret.metadata.deletion_timestamp {
             // If the cluster is not deleted shortly after its Secret, the user is replacing the Secret.
             let left = DELETION_WINDOW.saturating_sub(self.clock.now().duration_since(deleted.0));

@@ -11,7 +11,9 @@ use cluster_api::{
     v1beta2::{Cluster, GROUP as CORE},
 };
 use kube::ResourceExt;
-use manager::{Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, fault, secrets::SecretCache};
+use manager::{
+    Manager, ObjectKey, Outcome, ReconcileError, Reconciler, StatusDelay, Writer, fault, secrets::SecretCache,
+};
 use serde_json::json;
 
 use crate::{
@@ -21,7 +23,7 @@ use crate::{
         template::{DCSMachineTemplateStatus, NodeInfo},
     },
     caches::{Caches, cluster_key},
-    controllers::{owners, status_delay::StatusDelay},
+    controllers::{STATUS_DELAY, owners},
     site::{FairReconciler, Purpose, Sites, request::template},
 };
 
@@ -52,7 +54,7 @@ impl TemplateReconciler {
             writer: manager.writer(),
             secrets: manager.secrets(),
             sites: sites.clone(),
-            status_delay: StatusDelay::new(manager.clock()),
+            status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
         }
     }
 

@@ -11,6 +11,7 @@ use dcs_controller::{
 use dcs_proto::{MachineError, error::Reason, v1};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
+use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::world::{LONG_AGO, World};
@@ -35,17 +36,23 @@ fn record(world: &World) -> MachineRecord {
     MachineRecord::from_machine(&world.get::<DCSMachine>("m").unwrap()).unwrap()
 }
 
+#[rstest]
+#[case::without_space(Reason::Capacity, "InsufficientCapacity")]
+#[case::with_a_replaced_template(Reason::NotFound, "NotFound")]
 #[tokio::test(start_paused = true)]
-async fn machine_refused_for_space_drops_its_datastores_and_keeps_its_boot_medium() {
+async fn refused_machine_resolves_its_names_again_and_keeps_its_boot_medium(
+    #[case] error: Reason,
+    #[case] reason: &str,
+) {
     let world = World::new();
     creating(&world, &[("media", json!({"path": "8@m.iso", "datastore": "urn:ds"}))]);
     let before = record(&world);
-    world.site.lock().error = Some(MachineError::new(Reason::Capacity, "datastore ds is full"));
+    world.site.lock().clone_error = Some(MachineError::new(error, "the site refuses the clone"));
     world.start();
     let refused = |record: &MachineRecord| record.attempt.as_ref().is_some_and(|attempt| attempt.number == 2);
     let after = world.until("refused", || Some(record(&world)).filter(refused)).await;
     let attempt = after.attempt.unwrap();
-    assert_eq!((attempt.id.as_str(), attempt.last_reason.as_deref()), (ATTEMPT, Some("InsufficientCapacity")));
+    assert_eq!((attempt.id.as_str(), attempt.last_reason.as_deref()), (ATTEMPT, Some(reason)));
     assert_eq!((after.placement, after.media), (None, before.media));
 }
 
@@ -65,6 +72,17 @@ fn cloned(world: &World, format: &str) {
         disks: vec![v1::Disk { sequence: 1, ..v1::Disk::default() }],
         ..v1::Machine::default()
     }];
+}
+
+/// The record of the start was lost in a crash. Without its time, a node that never joins would not be reported.
+#[tokio::test(start_paused = true)]
+async fn running_vm_without_a_recorded_start_gets_one() {
+    let world = World::new();
+    cloned(&world, "ignition");
+    world.site.lock().machines[0].state = v1::PowerState::Running.into();
+    world.start();
+    world.until("provisioned", || world.get::<DCSMachine>("m")?.spec.provider_id).await;
+    assert!(record(&world).started_at.is_some());
 }
 
 #[tokio::test(start_paused = true)]

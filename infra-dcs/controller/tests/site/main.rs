@@ -7,6 +7,7 @@ mod outage;
 mod pools;
 mod remediation;
 mod rules;
+mod secrets;
 mod stub;
 mod takeover;
 mod world;

@@ -43,6 +43,8 @@ pub struct State {
     pub abandoned: usize,
     /// Error that calls on VMs and reads of exclusion rules return.
     pub error: Option<MachineError>,
+    /// Error that only the creation of a VM returns.
+    pub clone_error: Option<MachineError>,
     /// VMs that searches return.
     pub machines: Vec<v1::Machine>,
     /// URNs without a VM. Every other URN has a VM, each on a different host.
@@ -254,6 +256,9 @@ macro_rules! service {
                 request: Request<v1::CreateMachineRequest>,
             ) -> Result<Response<v1::Task>, Status> {
                 let (metadata, session) = (request.metadata().clone(), request.into_inner().session);
+                if let Some(error) = self.0.lock().clone_error.clone() {
+                    return Err(error.into());
+                }
                 let task = v1::Task { id: "task".into(), entity_urn: "urn:vm".into(), ..v1::Task::default() };
                 self.answer("CreateMachine", &session, &metadata, task).await
             }

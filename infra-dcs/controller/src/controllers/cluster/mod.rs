@@ -18,8 +18,8 @@ use cluster_api::{
 };
 use kube::ResourceExt;
 use manager::{
-    Enqueuer, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock,
-    secrets::SecretCache,
+    Enqueuer, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, StatusDelay, Writer,
+    clock::Clock, secrets::SecretCache,
 };
 
 pub use act::EFFECTS;
@@ -31,9 +31,7 @@ use crate::{
         self, CLUSTER_FINALIZER, DCSCluster, DCSMachine, cluster::ControlPlaneHAStatus, condition_types::CREDENTIALS,
     },
     caches::Caches,
-    controllers::{
-        disks, infra::is_external, management::ManagementCluster, secrets::ProtectedSecrets, status_delay::StatusDelay,
-    },
+    controllers::{STATUS_DELAY, disks, infra::is_external, management::ManagementCluster, secrets::ProtectedSecrets},
     records::rules::{Role, current_status},
     site::{Site, Sites},
 };
@@ -104,7 +102,7 @@ impl ClusterReconciler {
             secrets: manager.secrets(),
             protected: ProtectedSecrets::new(manager),
             secret_checks,
-            status_delay: StatusDelay::new(manager.clock()),
+            status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
             clock: manager.clock(),
             sites: sites.clone(),
             management: Arc::clone(management),

@@ -30,8 +30,8 @@ use cluster_api::{
 };
 use kube::ResourceExt;
 use manager::{
-    ErrorCategory, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock,
-    random::Random, secrets::SecretCache,
+    ErrorCategory, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, StatusDelay, Writer,
+    clock::Clock, random::Random, secrets::SecretCache,
 };
 
 pub use act::EFFECTS;
@@ -44,9 +44,7 @@ pub use watches::register;
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine},
     caches::Caches,
-    controllers::{
-        Defaults, disks::readiness, management::ManagementCluster, pool_changes::PoolChanges, status_delay::StatusDelay,
-    },
+    controllers::{Defaults, STATUS_DELAY, disks::readiness, management::ManagementCluster, pool_changes::PoolChanges},
     records::{ip_claims, machine::MachineRecord},
     site::Sites,
 };
@@ -132,7 +130,7 @@ impl MachineReconciler {
             defaults,
             vm_cache: VmCache::default(),
             pool_changes: pool_changes.clone(),
-            status_delay: StatusDelay::new(manager.clock()),
+            status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
         }
     }
 

@@ -10,7 +10,9 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_api::{labels, paused};
 use kube::ResourceExt;
-use manager::{EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock};
+use manager::{
+    EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, StatusDelay, Writer, clock::Clock,
+};
 
 pub use act::{EFFECTS, EVENTS};
 pub use watches::register;
@@ -19,9 +21,9 @@ use crate::{
     api::DCSIpHostnamePool,
     caches::Caches,
     controllers::{
+        STATUS_DELAY,
         disks::{DiskReconciler, PoolMachine},
         pool_changes::PoolChanges,
-        status_delay::StatusDelay,
     },
     records::{
         ip_claims::{self, ClaimingMachine, IpClaim},
@@ -60,7 +62,7 @@ impl PoolReconciler {
             disks,
             writer: manager.writer(),
             changes,
-            status_delay: StatusDelay::new(manager.clock()),
+            status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
             events: manager.events(),
             clock: manager.clock(),
         }

@@ -26,7 +26,7 @@ use crate::{
         self, DCSIpHostnamePool, DCSMachine, DCSMachineStatus, MACHINE_FINALIZER, POOL_FINALIZER, condition_types,
         pool::PoolEntry,
     },
-    controllers::status_delay::DELAY,
+    controllers::STATUS_DELAY,
     guest,
     records::{
         ip_claims::{self, EntryChoice, IpClaim, IpClaims},
@@ -264,7 +264,9 @@ impl MachineReconciler {
         let delay = self.status_delay.remaining(&context.key, status::is_progress(&context.machine, &status));
         let unwritten = self.caches.unwritten.since(&context.key).filter(|_| waits);
         let age = unwritten.map(|since| self.clock.now().duration_since(since).unsigned_abs());
-        let record_delay = age.and_then(|age| DELAY.checked_sub(age)).filter(|left| delay.is_some() && !left.is_zero());
+        // A status must not show what the stored record does not have.
+        let is_due = delay.is_none() && context.machine.status.as_ref() != Some(&status);
+        let record_delay = age.and_then(|age| STATUS_DELAY.checked_sub(age)).filter(|left| !is_due && !left.is_zero());
         if unwritten.is_some() && record_delay.is_none() {
             fault::around("machine-record-waiting", self.patch(context, &context.record, json!({}))).await?;
         }

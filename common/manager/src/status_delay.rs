@@ -1,29 +1,27 @@
 //! Delays a status that only reports progress.
 //!
 //! Most steps of a creation end within seconds. Each write of their status would also make core Cluster API write that of
-//! the Machine and its owners.
+//! their owners.
 
 use std::{sync::Arc, time::Duration};
 
-use manager::{
+use crate::{
     ObjectKey,
     bounded_cache::{BoundedCache, MAX_OBJECTS},
     clock::Clock,
 };
 
-/// Time for which a status may lag behind.
-pub const DELAY: Duration = Duration::from_secs(10);
-
 /// Since when the status of each object has been waiting to be written.
 pub struct StatusDelay {
     clock: Arc<dyn Clock>,
+    limit: Duration,
     since: BoundedCache<ObjectKey, Duration>,
 }
 
 impl StatusDelay {
-    /// Creates it without waiting objects.
-    pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, since: BoundedCache::new(MAX_OBJECTS) }
+    /// Creates it for statuses that may lag behind by `limit`.
+    pub fn new(clock: Arc<dyn Clock>, limit: Duration) -> Self {
+        Self { clock, limit, since: BoundedCache::new(MAX_OBJECTS) }
     }
 
     /// Returns how much longer a status can wait, or `None` if it must be written now. `is_progress` is whether it has
@@ -31,7 +29,7 @@ impl StatusDelay {
     pub fn remaining(&self, key: &ObjectKey, is_progress: bool) -> Option<Duration> {
         let now = self.clock.monotonic();
         let since = self.since.get(key).unwrap_or(now);
-        let remaining = Some((since + DELAY).saturating_sub(now)).filter(|left| is_progress && !left.is_zero());
+        let remaining = Some((since + self.limit).saturating_sub(now)).filter(|left| is_progress && !left.is_zero());
         match remaining {
             Some(_) => self.since.insert(key.clone(), since),
             None => self.since.remove(key),
@@ -42,13 +40,14 @@ impl StatusDelay {
 
 #[cfg(test)]
 mod tests {
-    use manager::clock::SystemClock;
-
     use super::*;
+    use crate::clock::SystemClock;
+
+    const DELAY: Duration = Duration::from_secs(10);
 
     #[tokio::test(start_paused = true)]
     async fn delays_progress_from_its_first_change() {
-        let (delay, key) = (StatusDelay::new(Arc::new(SystemClock)), ObjectKey::new("ns", "m"));
+        let (delay, key) = (StatusDelay::new(Arc::new(SystemClock), DELAY), ObjectKey::new("ns", "m"));
         for expected in [Some(DELAY), Some(DELAY / 2), None, Some(DELAY)] {
             assert_eq!(delay.remaining(&key, true), expected);
             tokio::time::advance(DELAY / 2).await;

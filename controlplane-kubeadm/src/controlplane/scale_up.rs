@@ -1,0 +1,61 @@
+//! Decides when a new Machine can rely on what was read for the one before.
+//!
+//! Before a step, the Machines and the infrastructure template are read from the API server. While a control plane only
+//! grows, they are read once: only this process creates its Machines, and it knows which ones it has created.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+use serde_json::Value;
+
+use super::observe::ManagementState;
+
+/// Time after which the reads are repeated in any case.
+const MAX_AGE: SignedDuration = SignedDuration::from_mins(10);
+
+/// Consecutive creations of Machines.
+#[derive(Clone, Debug)]
+pub(super) struct ScaleUp {
+    /// The infrastructure template.
+    pub template: Arc<Value>,
+    read_at: Timestamp,
+    revision: Revision,
+    /// UIDs of the Machines that were confirmed by the read, or created since.
+    machines: BTreeSet<Option<String>>,
+}
+
+/// UID and generation of the control plane, and the generation of its Cluster, which a pause changes.
+type Revision = (Option<String>, Option<i64>, Option<i64>);
+
+fn revision(observed: &ManagementState) -> Revision {
+    let ManagementState { control_plane, cluster, .. } = observed;
+    (control_plane.uid(), control_plane.metadata.generation, cluster.metadata.generation)
+}
+
+fn machines(observed: &ManagementState) -> BTreeSet<Option<String>> {
+    observed.machines.iter().map(|machine| machine.uid()).collect()
+}
+
+impl ScaleUp {
+    /// Begins with the Machines of a reconcile, which the API server has just confirmed.
+    pub fn new(observed: &ManagementState, template: Value) -> Self {
+        let (revision, machines) = (revision(observed), machines(observed));
+        Self { template: Arc::new(template), read_at: observed.now, revision, machines }
+    }
+
+    /// Adds a Machine that this process has created.
+    pub fn with_machine(mut self, uid: Option<String>) -> Self {
+        self.machines.insert(uid);
+        self
+    }
+
+    /// Whether nothing has happened but the creations.
+    pub fn is_current(&self, observed: &ManagementState) -> bool {
+        observed.now.duration_since(self.read_at) < MAX_AGE
+            && self.revision == revision(observed)
+            && self.machines == machines(observed)
+            && observed.machines.iter().all(|machine| !machine.is_deleting())
+            && observed.template.is_ok()
+    }
+}
