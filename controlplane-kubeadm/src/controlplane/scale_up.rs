@@ -9,7 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use serde_json::Value;
 
-use super::observe::ManagementState;
+use super::{decide::Step, observe::ManagementState};
+use crate::api::names::NEXT_MACHINE;
 
 /// Time after which the reads are repeated in any case.
 const MAX_AGE: SignedDuration = SignedDuration::from_mins(10);
@@ -21,7 +22,7 @@ pub(super) struct ScaleUp {
     pub template: Arc<Value>,
     read_at: Timestamp,
     revision: Revision,
-    /// UIDs of the Machines that were confirmed by the read, or created since.
+    /// UIDs of the Machines that existed at the read, or were created since.
     machines: BTreeSet<Option<String>>,
 }
 
@@ -37,8 +38,16 @@ fn machines(observed: &ManagementState) -> BTreeSet<Option<String>> {
     observed.machines.iter().map(|machine| machine.uid()).collect()
 }
 
+/// Whether a step creates the first Machine of a new cluster. No Machine can be missing from the cache then: the control plane
+/// has its name until it has served, and the write that records the next name fails on an outdated control plane.
+pub(super) fn is_first_creation(observed: &ManagementState, step: &Step) -> bool {
+    matches!(step, Step::Create { init: true, .. })
+        && !observed.certificates_in_use
+        && observed.annotation(NEXT_MACHINE).is_none()
+}
+
 impl ScaleUp {
-    /// Begins with the Machines of a reconcile, which the API server has just confirmed.
+    /// Begins with the Machines of a reconcile, which must be known to be complete.
     pub fn new(observed: &ManagementState, template: Value) -> Self {
         let (revision, machines) = (revision(observed), machines(observed));
         Self { template: Arc::new(template), read_at: observed.now, revision, machines }

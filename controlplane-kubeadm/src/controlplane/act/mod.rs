@@ -39,7 +39,7 @@ use super::{
     objects::{self, KubeadmCommand},
     observe::{ManagementState, WorkloadInspection},
     requeue::REQUEUE_AFTER_STEP,
-    scale_up::ScaleUp,
+    scale_up::{self, ScaleUp},
     status::report::ReconcileReport,
 };
 use crate::{
@@ -250,7 +250,7 @@ impl ControlPlaneReconciler {
         let scale_up = self.retained.lock().get_mut(key).and_then(|retained| retained.scale_up.take());
         let scale_up = scale_up.filter(|it| matches!(step, Step::Create { .. }) && it.is_current(observed));
         if *step != Step::Maintain {
-            if scale_up.is_none() {
+            if scale_up.is_none() && !scale_up::is_first_creation(observed, step) {
                 self.actor.confirm_machines(observed).await?;
             }
             tracing::info!(?step, "Performing a step.");

@@ -93,7 +93,7 @@ impl ControlPlaneReconciler {
             let generation = machine.metadata.generation;
             let desired = merge_conditions(&fact.conditions, updates, removed, generation, observed.now);
             let shown = machine.conditions();
-            if desired != shown {
+            if delay::is_worth_writing(shown, &desired, report.initialized) {
                 changes.push((machine, delay::is_significant_condition_change(shown, &desired), desired));
             }
         }

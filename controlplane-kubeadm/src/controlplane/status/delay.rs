@@ -25,6 +25,14 @@ pub fn is_significant_status_change(shown: &KubeadmControlPlaneStatus, desired: 
     states(shown) != states(desired) || without_conditions(shown) != without_conditions(desired)
 }
 
+/// Whether the conditions of a Machine must be written at all. Until the control plane is initialized they are unknown,
+/// whatever the generation of the Machine, which changes twice in that time.
+pub fn is_worth_writing(shown: &[Condition], desired: &[Condition], is_initialized: bool) -> bool {
+    let without_generation = |condition: &Condition| Condition { observed_generation: None, ..condition.clone() };
+    shown != desired
+        && (is_initialized || !shown.iter().map(without_generation).eq(desired.iter().map(without_generation)))
+}
+
 /// Whether the conditions of a Machine differ in more than messages and observed generation.
 pub fn is_significant_condition_change(shown: &[Condition], desired: &[Condition]) -> bool {
     states(shown, &[]) != states(desired, &[])
@@ -48,6 +56,15 @@ mod tests {
             .map(|(type_, status, message)| ConditionUpdate::new(*type_, *status, "Reason", *message))
             .collect();
         update_conditions(&[], updates, Some(1), Timestamp::UNIX_EPOCH)
+    }
+
+    #[test]
+    fn ignores_the_generation_of_a_machine_until_initialization() {
+        let shown = conditions(&[("APIServerPodHealthy", false, "a")]);
+        let newer = [Condition { observed_generation: Some(2), ..shown[0].clone() }];
+        assert!(!is_worth_writing(&shown, &newer, false) && is_worth_writing(&shown, &newer, true));
+        assert!(is_worth_writing(&shown, &conditions(&[("APIServerPodHealthy", false, "b")]), false));
+        assert!(!is_worth_writing(&shown, &shown, true));
     }
 
     #[test]

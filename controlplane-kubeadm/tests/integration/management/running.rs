@@ -164,8 +164,8 @@ async fn scales_up_without_further_reads_and_without_conflicts() {
         |request: &str, failed| world.requests.lock().iter().filter(|it| it.0 == request && it.1 == failed).count();
     // The metadata of the template, and its content.
     assert_eq!(count("get simmachinetemplates", false), 2);
-    // Before the first Machine, and before the cluster counts as initialized.
-    assert_eq!(count("list machines", false), 2);
+    // Before the cluster counts as initialized.
+    assert_eq!(count("list machines", false), 1);
     assert_eq!(count("patch kubeadmcontrolplanes", true), 0);
     assert_eq!(annotation(&world, CONTROL_PLANES, "cp", NEXT_MACHINE), None);
 }
