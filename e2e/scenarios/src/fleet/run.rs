@@ -53,9 +53,9 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 const MEMORY_DELAY: Duration = Duration::from_secs(10);
 /// Every tenth cluster has a failed machine and a disconnected worker.
 const FAILURE_INTERVAL: usize = 10;
-/// Timeout of a phase on a busy machine with two cores, and additional time per cluster.
+/// Timeout of a phase on a busy machine with two cores, and additional time per machine.
 const TIMEOUT: Duration = Duration::from_secs(420);
-const TIMEOUT_PER_CLUSTER: Duration = Duration::from_secs(12);
+const TIMEOUT_PER_MACHINE: Duration = Duration::from_secs(6);
 
 /// Runs all phases. `record` contains the measurements, even if this fails.
 pub async fn run(
@@ -161,7 +161,7 @@ impl Fleet<'_> {
         is_done: impl Fn(&State) -> BTreeSet<String>,
     ) -> Result<()> {
         let count = u32::try_from(clusters.len())?;
-        let timeout = TIMEOUT + TIMEOUT_PER_CLUSTER * count;
+        let timeout = TIMEOUT + TIMEOUT_PER_MACHINE * count * (self.plan.control_plane + self.plan.workers);
         let stage = self.progress.stage(phase);
         let mut view = self.progress.count(format!("{phase}: clusters"), u64::from(count));
         let before = self.snapshot().await?;
