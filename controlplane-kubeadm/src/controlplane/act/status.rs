@@ -27,7 +27,7 @@ use crate::{
         v1beta2::KubeadmControlPlane,
     },
     controlplane::status::{
-        delay,
+        delay::{self, Change},
         events::WarningEvent,
         report::{self, ReconcileReport, merge_conditions},
     },
@@ -92,23 +92,20 @@ impl ControlPlaneReconciler {
             }
             let generation = machine.metadata.generation;
             let desired = merge_conditions(&fact.conditions, updates, removed, generation, observed.now);
-            let shown = machine.conditions();
-            if delay::is_worth_writing(shown, &desired, report.initialized) {
-                changes.push((machine, delay::is_significant_condition_change(shown, &desired), desired));
-            }
+            let change = delay::condition_change(machine.conditions(), &desired, report.initialized);
+            changes.extend(change.map(|change| (machine, change, desired)));
         }
         let status = report::build_status(observed, report, succeeded);
-        let shown = observed.control_plane.status.as_ref();
-        // A new control plane without a problem is about to create its first Machine.
-        let is_new = succeeded && !observed.certificates_in_use && observed.template.is_ok();
-        let matters = shown.map_or(!is_new, |shown| delay::is_significant_status_change(shown, &status));
-        let has_details = shown != Some(&status) && !matters || changes.iter().any(|(_, matters, _)| !matters);
+        let is_starting = succeeded && !observed.certificates_in_use && observed.template.is_ok();
+        let change = delay::status_change(observed.control_plane.status.as_ref(), &status, is_starting);
+        let has_details = changes.iter().map(|(_, change, _)| *change).chain(change).any(|it| it == Change::Detail);
         let delay = self.status_delay.remaining(&ObjectKey::of(&*observed.control_plane), has_details);
-        for (machine, _, desired) in changes.iter().filter(|(_, matters, _)| *matters || delay.is_none()) {
+        let is_due = |change| change == Change::Significant || delay.is_none();
+        for (machine, _, desired) in changes.iter().filter(|(_, change, _)| is_due(*change)) {
             // A conflict on one Machine must not keep the others, or the status, from being written.
             outcome = outcome.and(self.actor.write_machine_conditions(machine, desired).await);
         }
-        if shown != Some(&status) && (matters || delay.is_none()) {
+        if change.is_some_and(is_due) {
             let write = self.actor.writer.apply_status(
                 &*observed.control_plane,
                 &status,

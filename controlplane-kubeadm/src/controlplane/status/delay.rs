@@ -13,29 +13,46 @@ pub const MAX_DELAY: Duration = Duration::from_secs(20);
 const DERIVED_CONDITIONS: [&str; 3] =
     [condition::CERTIFICATES, condition::MACHINES_READY, condition::MACHINES_UP_TO_DATE];
 
-/// Whether two statuses of a control plane differ in a way that other controllers act on: counts, versions, and whether
-/// the control plane is available, healthy or changing.
-pub fn is_significant_status_change(shown: &KubeadmControlPlaneStatus, desired: &KubeadmControlPlaneStatus) -> bool {
-    let without_conditions = |status: &KubeadmControlPlaneStatus| KubeadmControlPlaneStatus {
-        conditions: Vec::new(),
-        deprecated: None,
-        ..status.clone()
+/// How much a change matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// It may be delayed.
+    Detail,
+    /// Other controllers act on it.
+    Significant,
+}
+
+impl Change {
+    fn of(is_significant: bool) -> Self {
+        if is_significant { Self::Significant } else { Self::Detail }
+    }
+}
+
+/// Compares two statuses of a control plane. Significant are counts, versions, and whether the control plane is available,
+/// healthy or changing. The first status is a detail if the control plane is about to create its first Machine.
+pub fn status_change(
+    shown: Option<&KubeadmControlPlaneStatus>,
+    desired: &KubeadmControlPlaneStatus,
+    is_starting: bool,
+) -> Option<Change> {
+    let Some(shown) = shown else { return Some(Change::of(!is_starting)) };
+    let summary = |status: &KubeadmControlPlaneStatus| {
+        let others = KubeadmControlPlaneStatus { conditions: Vec::new(), deprecated: None, ..status.clone() };
+        (states(&status.conditions, &DERIVED_CONDITIONS), others)
     };
-    let states = |status: &KubeadmControlPlaneStatus| states(&status.conditions, &DERIVED_CONDITIONS);
-    states(shown) != states(desired) || without_conditions(shown) != without_conditions(desired)
+    (shown != desired).then(|| Change::of(summary(shown) != summary(desired)))
 }
 
-/// Whether the conditions of a Machine must be written at all. Until the control plane is initialized they are unknown,
-/// whatever the generation of the Machine, which changes twice in that time.
-pub fn is_worth_writing(shown: &[Condition], desired: &[Condition], is_initialized: bool) -> bool {
+/// Compares the conditions of a Machine. Reasons, messages and the observed generation are details. Until the control plane
+/// is initialized the generation is ignored: it changes twice in that time, while the conditions are unknown.
+pub fn condition_change(shown: &[Condition], desired: &[Condition], is_initialized: bool) -> Option<Change> {
     let without_generation = |condition: &Condition| Condition { observed_generation: None, ..condition.clone() };
-    shown != desired
-        && (is_initialized || !shown.iter().map(without_generation).eq(desired.iter().map(without_generation)))
-}
-
-/// Whether the conditions of a Machine differ in more than messages and observed generation.
-pub fn is_significant_condition_change(shown: &[Condition], desired: &[Condition]) -> bool {
-    states(shown, &[]) != states(desired, &[])
+    let has_changed = if is_initialized {
+        shown != desired
+    } else {
+        !shown.iter().map(without_generation).eq(desired.iter().map(without_generation))
+    };
+    has_changed.then(|| Change::of(states(shown, &[]) != states(desired, &[])))
 }
 
 fn states(conditions: &[Condition], without: &[&str]) -> Vec<(String, String)> {
@@ -59,31 +76,40 @@ mod tests {
     }
 
     #[test]
-    fn ignores_the_generation_of_a_machine_until_initialization() {
-        let shown = conditions(&[("APIServerPodHealthy", false, "a")]);
+    fn delays_messages_and_generations_of_a_machine() {
+        let machine = |healthy: bool, message: &str| conditions(&[("APIServerPodHealthy", healthy, message)]);
+        let shown = machine(false, "a");
         let newer = [Condition { observed_generation: Some(2), ..shown[0].clone() }];
-        assert!(!is_worth_writing(&shown, &newer, false) && is_worth_writing(&shown, &newer, true));
-        assert!(is_worth_writing(&shown, &conditions(&[("APIServerPodHealthy", false, "b")]), false));
-        assert!(!is_worth_writing(&shown, &shown, true));
+        assert_eq!(condition_change(&shown, &shown, true), None);
+        assert_eq!(condition_change(&shown, &newer, false), None);
+        assert_eq!(condition_change(&shown, &newer, true), Some(Change::Detail));
+        assert_eq!(condition_change(&shown, &machine(false, "b"), false), Some(Change::Detail));
+        assert_eq!(condition_change(&shown, &machine(true, "a"), true), Some(Change::Significant));
+        assert_eq!(condition_change(&[], &shown, false), Some(Change::Significant));
+    }
+
+    fn status(available: bool, ready: bool, message: &str) -> KubeadmControlPlaneStatus {
+        KubeadmControlPlaneStatus {
+            replicas: Some(1),
+            conditions: conditions(&[("Available", available, message), ("MachinesReady", ready, message)]),
+            ..KubeadmControlPlaneStatus::default()
+        }
     }
 
     #[test]
     fn delays_messages_and_derived_conditions() {
-        let status = |available: bool, ready: bool, message: &str| KubeadmControlPlaneStatus {
-            replicas: Some(1),
-            conditions: conditions(&[("Available", available, message), ("MachinesReady", ready, message)]),
-            ..KubeadmControlPlaneStatus::default()
-        };
         let shown = status(false, false, "* m1: starting");
-        assert!(!is_significant_status_change(&shown, &status(false, true, "* m1: started")));
-        assert!(is_significant_status_change(&shown, &status(true, false, "* m1: starting")));
-        assert!(is_significant_status_change(
-            &shown,
-            &KubeadmControlPlaneStatus { replicas: Some(2), ..shown.clone() }
-        ));
-        let machine = |healthy: bool, message: &str| conditions(&[("APIServerPodHealthy", healthy, message)]);
-        assert!(!is_significant_condition_change(&machine(false, "a"), &machine(false, "b")));
-        assert!(is_significant_condition_change(&machine(false, "a"), &machine(true, "a")));
-        assert!(is_significant_condition_change(&[], &machine(true, "a")));
+        let change = |desired| status_change(Some(&shown), &desired, true);
+        assert_eq!(change(shown.clone()), None);
+        assert_eq!(change(status(false, true, "* m1: started")), Some(Change::Detail));
+        assert_eq!(change(status(true, false, "* m1: starting")), Some(Change::Significant));
+        assert_eq!(change(KubeadmControlPlaneStatus { replicas: Some(2), ..shown.clone() }), Some(Change::Significant));
+    }
+
+    #[test]
+    fn delays_the_first_status_only_if_the_control_plane_is_starting() {
+        let first = status(false, false, "");
+        assert_eq!(status_change(None, &first, true), Some(Change::Detail));
+        assert_eq!(status_change(None, &first, false), Some(Change::Significant));
     }
 }
