@@ -106,6 +106,8 @@ struct RetainedState {
     last_success: Option<Timestamp>,
     /// When the add-ons were last found up to date, and for which desired state.
     add_ons: Option<(Duration, String)>,
+    /// Whether this process has added the finalizer, so that no other one has created a Machine.
+    is_new: bool,
     /// The scale-up whose last step created a Machine.
     scale_up: Option<ScaleUp>,
     /// Since when only the kubelet of a Machine has answered the probes of a restore, by name.
@@ -306,6 +308,7 @@ impl Reconciler for ControlPlaneReconciler {
         };
         if !deleting && !control_plane.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
             self.actor.add_finalizer(&control_plane).await?;
+            self.retained.lock().entry(key.clone()).or_default().is_new = true;
             return Ok(Outcome::AwaitChange);
         }
         let pause = paused::condition(Some(&cluster), &control_plane.metadata);

@@ -38,8 +38,9 @@ fn machines(observed: &ManagementState) -> BTreeSet<Option<String>> {
     observed.machines.iter().map(|machine| machine.uid()).collect()
 }
 
-/// Whether a step creates the first Machine of a new cluster. No Machine can be missing from the cache then: the control plane
-/// has its name until it has served, and the write that records the next name fails on an outdated control plane.
+/// Whether a step creates the first Machine of a new cluster. If no other process has reconciled the control plane, the cache
+/// cannot lack a Machine then: the control plane has its name until it has served, and the write that records the next name
+/// fails on an outdated control plane.
 pub(super) fn is_first_creation(observed: &ManagementState, step: &Step) -> bool {
     matches!(step, Step::Create { init: true, .. })
         && !observed.certificates_in_use

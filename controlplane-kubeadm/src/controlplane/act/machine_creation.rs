@@ -7,7 +7,7 @@ use cluster_api::{
 use kube::ResourceExt;
 use kubeadm::api::v1beta2 as bootstrap;
 use manager::{ErrorCategory, ObjectKey, ReconcileError, fault};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{
     super::{
@@ -66,13 +66,9 @@ impl ControlPlaneReconciler {
         });
         let created = created.await?;
         self.actor.record_applied(created.uid(), &json!(objects::updated_machine(desired, &created)));
-        let mut annotations = Map::from_iter([(NEXT_MACHINE.to_owned(), json!(null))]);
         if remediation.is_some() {
             // From now on the new Machine carries the record.
-            annotations.insert(REMEDIATION_IN_PROGRESS.to_owned(), json!(null));
-        }
-        if !init || remediation.is_some() {
-            self.write_annotations(observed, annotations).await?;
+            self.write_annotations(observed, json!({REMEDIATION_IN_PROGRESS: null})).await?;
         }
         Ok(created)
     }

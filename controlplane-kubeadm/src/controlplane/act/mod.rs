@@ -250,7 +250,8 @@ impl ControlPlaneReconciler {
         let scale_up = self.retained.lock().get_mut(key).and_then(|retained| retained.scale_up.take());
         let scale_up = scale_up.filter(|it| matches!(step, Step::Create { .. }) && it.is_current(observed));
         if *step != Step::Maintain {
-            if scale_up.is_none() && !scale_up::is_first_creation(observed, step) {
+            let is_new = self.retained.lock().get(key).is_some_and(|retained| retained.is_new);
+            if scale_up.is_none() && !(is_new && scale_up::is_first_creation(observed, step)) {
                 self.actor.confirm_machines(observed).await?;
             }
             tracing::info!(?step, "Performing a step.");
@@ -348,14 +349,10 @@ impl ControlPlaneReconciler {
         if annotations.is_empty() {
             return Ok(false);
         }
-        self.write_annotations(observed, annotations).await.map(|()| true)
+        self.write_annotations(observed, annotations.into()).await.map(|()| true)
     }
 
-    async fn write_annotations(
-        &self,
-        observed: &ManagementState,
-        annotations: Map<String, Value>,
-    ) -> Result<(), ReconcileError> {
+    async fn write_annotations(&self, observed: &ManagementState, annotations: Value) -> Result<(), ReconcileError> {
         let key = ObjectKey::of(&*observed.control_plane);
         let patch = json!({"metadata": {"annotations": annotations}});
         let write = self.actor.writer.merge_unchecked::<KubeadmControlPlane>(&key, &patch);
@@ -397,7 +394,7 @@ impl ControlPlaneReconciler {
         // Record the remediation first. After a crash before the deletion the Machine still exists, and the record is
         // ignored.
         let annotations = Map::from_iter([(REMEDIATION_IN_PROGRESS.to_owned(), json!(record.to_annotation()))]);
-        self.write_annotations(observed, annotations).await?;
+        self.write_annotations(observed, annotations.into()).await?;
         self.actor.delete_machine(machine).await
     }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use cluster_api::labels::CERTIFICATES_EXPIRY;
-use controlplane_kubeadm::api::names::{CLEANUP_HOOK, NEXT_MACHINE, REMEDIATION_FOR, REMEDIATION_IN_PROGRESS};
+use controlplane_kubeadm::api::names::{
+    CLEANUP_HOOK, FINALIZER, NEXT_MACHINE, REMEDIATION_FOR, REMEDIATION_IN_PROGRESS,
+};
 use rstest::rstest;
 use serde_json::json;
 use tokio::time::sleep;
@@ -168,6 +170,21 @@ async fn scales_up_without_further_reads_and_without_conflicts() {
     assert_eq!(count("list machines", false), 1);
     assert_eq!(count("patch kubeadmcontrolplanes", true), 0);
     assert_eq!(annotation(&world, CONTROL_PLANES, "cp", NEXT_MACHINE), None);
+}
+
+/// That process may have created a Machine without recording its name, as the provider of Cluster API does.
+#[rstest]
+#[case::new(&[], 0)]
+#[case::taken_over(&[FINALIZER], 1)]
+#[tokio::test(start_paused = true)]
+async fn lists_machines_before_the_first_one_after_another_process(#[case] finalizers: &[&str], #[case] lists: usize) {
+    let mut world = World::new();
+    world.patch(CONTROL_PLANES, "cp", "", json!({"metadata": {"finalizers": finalizers}}));
+    world.start();
+    world.new_machine().await;
+    let requests = world.requests.lock();
+    let before = requests.iter().take_while(|(request, _)| request != "patch machines");
+    assert_eq!(before.filter(|(request, _)| request == "list machines").count(), lists);
 }
 
 #[rstest]
