@@ -32,14 +32,23 @@ struct CachedMetadata {
     last_cleanup: Duration,
 }
 
-/// The API resource of a kind with the time of its next read; locked during a read.
-type CachedResource = Arc<tokio::sync::Mutex<Option<(Duration, ApiResource)>>>;
+/// What is known about a kind.
+#[derive(Default)]
+struct CachedResource {
+    /// Its API resource, with the time of the next read.
+    found: Option<(Duration, ApiResource)>,
+    /// The last failure of a read, with its time.
+    failure: Option<(Duration, ReconcileError)>,
+}
+
+/// Kinds by group and name; each is locked during a read.
+type CachedResources = HashMap<(String, String), Arc<tokio::sync::Mutex<CachedResource>>>;
 
 /// Reads and writes objects of kinds that are known only by reference.
 pub struct ExternalObjects {
     client: Client,
     clock: Arc<dyn Clock>,
-    resources: Mutex<HashMap<(String, String), CachedResource>>,
+    resources: Mutex<CachedResources>,
     metadata: Mutex<CachedMetadata>,
 }
 
@@ -52,28 +61,33 @@ impl ExternalObjects {
     /// Returns the API resource of a kind, in the version that implements the contract.
     pub async fn resource(&self, group: &str, kind: &str) -> Result<ApiResource, ReconcileError> {
         let cached = Arc::clone(self.resources.lock().entry((group.to_owned(), kind.to_owned())).or_default());
-        // Reconciles that need the kind at the same time share one read.
+        // Reconciles that need the kind at the same time share one read, whatever its result.
+        let asked_at = self.clock.monotonic();
         let mut cached = cached.lock().await;
-        let now = self.clock.monotonic();
-        if let Some((expiry, resource)) = &*cached
-            && now < *expiry
-        {
-            return Ok(resource.clone());
+        match &*cached {
+            CachedResource { found: Some((expiry, resource)), .. } if asked_at < *expiry => return Ok(resource.clone()),
+            CachedResource { failure: Some((at, error)), .. } if asked_at < *at => return Err(error.clone()),
+            _ => {}
         }
+        let (resource, lifetime) = match (self.read_resource(group, kind).await, cached.found.take()) {
+            (Ok(resource), _) => (resource, CACHE_TTL),
+            // A version that was served a while ago most likely still is.
+            (Err(error), Some((_, known))) if error.category != ErrorCategory::Waiting(CRD_RETRY) => (known, CRD_RETRY),
+            (Err(error), _) => {
+                cached.failure = Some((self.clock.monotonic(), error.clone()));
+                return Err(error);
+            }
+        };
+        cached.found = Some((self.clock.monotonic() + lifetime, resource.clone()));
+        Ok(resource)
+    }
+
+    async fn read_resource(&self, group: &str, kind: &str) -> Result<ApiResource, ReconcileError> {
         let plural = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind)).plural;
         let name = format!("{plural}.{group}");
         let waiting = |reason: String| ReconcileError::new(ErrorCategory::Waiting(CRD_RETRY), reason);
         let definitions: Api<CustomResourceDefinition> = Api::all(self.client.clone());
-        let found = match definitions.get_metadata_opt(&name).await {
-            Ok(found) => found,
-            // A version that was served a while ago most likely still is.
-            Err(error) => {
-                let Some((expiry, resource)) = &mut *cached else { return Err(error.into()) };
-                *expiry = self.clock.monotonic() + CRD_RETRY;
-                return Ok(resource.clone());
-            }
-        };
-        let Some(definition) = found else {
+        let Some(definition) = definitions.get_metadata_opt(&name).await? else {
             return Err(waiting(format!(
                 "CustomResourceDefinition {name} does not exist: install the provider of {kind}"
             )));
@@ -83,9 +97,7 @@ impl ExternalObjects {
             waiting(format!("CustomResourceDefinition {name} has none of the labels {}", CONTRACT_LABELS.join(", ")))
         })?;
         let version = label.split('_').max_by_key(|version| Version::parse(version).priority()).unwrap_or(label);
-        let resource = ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), &plural);
-        *cached = Some((now + CACHE_TTL, resource.clone()));
-        Ok(resource)
+        Ok(ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), &plural))
     }
 
     async fn api(&self, reference: &ContractReference, namespace: &str) -> Result<Api<DynamicObject>, ReconcileError> {
@@ -266,4 +278,37 @@ pub async fn of_cluster(
 /// Returns the names of a cluster's `MachinePools`.
 pub async fn machine_pools(client: &Client, cluster: &ObjectKey) -> Result<Vec<String>, ReconcileError> {
     Ok(of_cluster(client, "MachinePool", cluster).await?.iter().map(ResourceExt::name_any).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io,
+        sync::atomic::{AtomicUsize, Ordering},
+    };
+
+    use kube::client::Body;
+    use manager::clock::SystemClock;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_lookups_share_a_failed_read() {
+        let reads = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&reads);
+        let server = tower::service_fn(move |_: http::Request<Body>| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            async {
+                tokio::time::sleep(Duration::from_secs(15)).await;
+                Err::<http::Response<Body>, _>(io::Error::from(io::ErrorKind::TimedOut))
+            }
+        });
+        let objects = ExternalObjects::new(Client::new(server, "ns"), Arc::new(SystemClock));
+        let lookup = || objects.resource("infrastructure.cluster.x-k8s.io", "SimMachine");
+        let (first, second) = tokio::join!(lookup(), lookup());
+        assert!(first.is_err() && second.is_err());
+        assert_eq!(reads.load(Ordering::Relaxed), 1);
+        assert!(lookup().await.is_err());
+        assert_eq!(reads.load(Ordering::Relaxed), 2, "a later lookup reads again");
+    }
 }

@@ -60,7 +60,7 @@ impl ErrorCategory {
 }
 
 /// Error of a reconcile.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct ReconcileError {
     /// Retry policy of the error.
