@@ -1,12 +1,18 @@
-//! Claims of pools whose machines are missing, paused or waiting.
+//! Claims of pools whose machines are missing, paused or waiting, and pools without machines.
+
+use std::time::Duration;
 
 use cluster_api::{labels, v1beta2::Cluster};
 use dcs_controller::{
-    api::{self, DCSIpHostnamePool, DCSMachine},
-    records::ip_claims::{IpClaim, IpClaims},
+    api::{self, DCSCluster, DCSIpHostnamePool, DCSMachine},
+    records::{
+        disks::{self, DiskKey, DiskRecord},
+        ip_claims::{IpClaim, IpClaims},
+    },
 };
-use dcs_proto::{MachineError, error::Reason};
+use dcs_proto::{MachineError, error::Reason, v1};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::world::{LONG_AGO, World};
 
@@ -96,4 +102,41 @@ async fn entry_of_a_deleted_vm_is_claimed_after_the_release_delay() {
     world.change::<DCSIpHostnamePool>("pool", json!({"spec": {"releaseDelaySeconds": 0}}));
     let claimed = || world.claims().get("10.0.0.7")?.is_held_by("m-2").then_some(());
     world.until("claimed", claimed).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn spare_entry_causes_no_reads_between_resyncs() {
+    let world = World::new();
+    let key = DiskKey::new("10.0.0.7", 0);
+    let (urn, name) = ("urn:volume".to_owned(), key.volume_name("pool"));
+    let record = DiskRecord { cluster: "c".into(), volume: Some(urn.clone()), ..DiskRecord::default() };
+    let volume = v1::Volume { urn, name, independent: true, persistent: true, ..v1::Volume::default() };
+    world.site.lock().volumes.push(volume);
+    let entry = |ip: &str| json!({"ip": ip, "persistentDisk": [{"slot": 0, "quantityGB": 40, "datastoreName": "ds"}]});
+    let annotations = json!({disks::ANNOTATION: disks::to_annotation(&[(key, record)].into())});
+    world.create::<DCSIpHostnamePool>(json!({
+        "metadata": {"name": "pool", "annotations": annotations},
+        "spec": {"pool": [entry("10.0.0.7"), entry("10.0.0.8")]},
+    }));
+    world.start();
+    sleep(Duration::from_secs(60)).await;
+    world.site.lock().calls.clear();
+    sleep(Duration::from_secs(11 * 60)).await;
+    assert_eq!(world.site.lock().calls.iter().filter(|(call, _)| *call == "FindVolumes").count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleted_cluster_waits_for_a_pool_whose_volumes_are_unknown() {
+    let world = World::new();
+    world.create_pool(&json!({}));
+    let record = |record: Value| json!({"metadata": {"annotations": {disks::ANNOTATION: record}}});
+    world.change::<DCSIpHostnamePool>("pool", record(json!("{")));
+    world.start();
+    sleep(Duration::from_secs(60)).await;
+    world.delete::<DCSCluster>("c");
+    world.delete::<Cluster>("c");
+    sleep(Duration::from_secs(600)).await;
+    assert!(world.get::<DCSCluster>("c").is_some());
+    world.change::<DCSIpHostnamePool>("pool", record(Value::Null));
+    world.until("deleted", || world.get::<DCSCluster>("c").is_none().then_some(())).await;
 }

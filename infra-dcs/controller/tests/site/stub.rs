@@ -332,6 +332,7 @@ macro_rules! service {
                 &self,
                 request: Request<v1::FindVolumesRequest>,
             ) -> Result<Response<v1::FindVolumesResponse>, Status> {
+                self.0.lock().calls.push(("FindVolumes", request.metadata().clone()));
                 let request = request.into_inner();
                 let mut volumes = self.0.lock().volumes.clone();
                 volumes.retain(|volume| {

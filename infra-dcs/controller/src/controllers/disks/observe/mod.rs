@@ -199,7 +199,9 @@ impl Caches {
             ending,
             is_kept: is_unclaimed && !ending && (removal.of_entry || removal.of_pool),
             recreate: recreate.contains(&key.to_string()) || volume.is_some_and(|urn| recreate.contains(urn)),
-            suspension: suspension(infra.as_deref(), cluster.as_deref(), holder, ending),
+            // A spare entry has no cluster yet, which is not a failure.
+            suspension: suspension(infra.as_deref(), cluster.as_deref(), holder, ending)
+                .filter(|_| record.is_some() || holder.is_some()),
             holder: holder.cloned(),
             infra,
             attachment,
