@@ -11,10 +11,10 @@ use kube::{Resource, ResourceExt};
 use manager::{Informer, Manager, ObjectKey};
 
 use crate::{
-    api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation},
+    api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation, cluster::virtual_address},
     records::{
-        disks,
-        machine::{MachineRecord, is_queued},
+        disks, ip_claims,
+        machine::{MachineRecord, queue_order, queued_record},
         nics::nics,
         restart::{RestartRequest, restart_request},
         unwritten::UnwrittenRecords,
@@ -23,18 +23,22 @@ use crate::{
 
 /// Index of `DCSMachine`s by pool; values are `namespace/name` of the pool.
 const BY_POOL: &str = "pool";
-/// Index of `DCSMachine`s, their templates and `DCSCluster`s by cluster; values are `namespace/name` of the Cluster.
+/// Index of `DCSMachine`s, their templates, remediations and `DCSCluster`s by cluster; values are `namespace/name` of the Cluster.
 const BY_CLUSTER: &str = "cluster";
-/// Index of pools by the clusters of their volumes; values are `namespace/name` of the `DCSCluster`.
+/// Index of pools by the clusters of their volumes; values are `namespace/name` of the `DCSCluster`, or [`UNREADABLE`].
 const BY_INFRA: &str = "infra";
+const UNREADABLE: &str = "unreadable";
 /// Index of `DCSCluster`s that are being deleted. All of them have the same index value.
 const BY_DELETION: &str = "deletion";
 /// Index of `DCSMachine`s and pools by the IDs of the site tasks that they wait for.
 const BY_TASK: &str = "task";
-/// Index of `DCSMachine`s by the IP addresses of their NICs.
+/// Index of `DCSMachine`s by the IP addresses of their NICs, of `DCSCluster`s by their virtual address, of pools by the
+/// addresses of retained VMs, and of `IPAddressClaim`s by `namespace/name` of their `IPAddress`.
 const BY_ADDRESS: &str = "address";
-/// Index of `DCSMachine`s whose VM is being created or queued for creation. All of them have the same index value.
+/// Index of `DCSMachine`s by whether their VM is [`CREATING`] or [`WAITING`] for its creation.
 const BY_QUEUE: &str = "queue";
+const CREATING: &str = "creating";
+const WAITING: &str = "waiting";
 
 /// Informer caches that the controllers share.
 #[derive(Clone)]
@@ -77,14 +81,21 @@ impl Caches {
             .index(BY_CLUSTER, labeled_cluster)
             .index(BY_TASK, |machine| task_of(machine).into_iter().collect())
             .index(BY_ADDRESS, |machine| nics(machine).into_iter().map(|nic| nic.address).collect())
-            .index(BY_QUEUE, |machine| is_queued(machine).then(|| BY_QUEUE.to_owned()).into_iter().collect());
+            .index(BY_QUEUE, |machine| queue_state(machine).map(str::to_owned).into_iter().collect());
         let pools = Informer::default()
             .index(BY_TASK, |pool| disk_records(pool).filter_map(|record| record.task).map(|task| task.id).collect())
-            .index(BY_INFRA, |pool| {
-                disk_records(pool).map(|record| ObjectKey::of(pool).with_name(record.cluster).to_string()).collect()
+            .index(BY_INFRA, infras_of_volumes)
+            .index(BY_ADDRESS, |pool| {
+                ip_claims::from_pool(pool).into_iter().filter(|(_, claim)| claim.retained).map(|(ip, _)| ip).collect()
             });
-        let infras = Informer::default().index(BY_CLUSTER, labeled_cluster).index(BY_DELETION, |infra: &DCSCluster| {
-            infra.metadata.deletion_timestamp.iter().map(|_| BY_DELETION.to_owned()).collect()
+        let infras = Informer::default()
+            .index(BY_CLUSTER, labeled_cluster)
+            .index(BY_ADDRESS, |infra| virtual_address(infra).map(str::to_owned).into_iter().collect())
+            .index(BY_DELETION, |infra: &DCSCluster| {
+                infra.metadata.deletion_timestamp.iter().map(|_| BY_DELETION.to_owned()).collect()
+            });
+        let address_claims = Informer::optional().index(BY_ADDRESS, |claim: &IPAddressClaim| {
+            claim.address().map(|name| ObjectKey::of(claim).with_name(name).to_string()).into_iter().collect()
         });
         let templates = Informer::default().index(BY_CLUSTER, |template: &DCSMachineTemplate| {
             cluster_key(template).iter().map(ToString::to_string).collect()
@@ -96,8 +107,8 @@ impl Caches {
             owners: manager.informer(Informer::default()),
             clusters: manager.informer(Informer::default()),
             templates: manager.informer(templates),
-            remediations: manager.informer(Informer::default()),
-            address_claims: manager.informer(Informer::optional()),
+            remediations: manager.informer(Informer::default().index(BY_CLUSTER, labeled_cluster)),
+            address_claims: manager.informer(address_claims),
             addresses: manager.informer(Informer::optional()),
             unwritten: UnwrittenRecords::default(),
         }
@@ -117,6 +128,26 @@ impl Caches {
     pub fn machines_with_address(&self, address: &str) -> Vec<Arc<DCSMachine>> {
         let has_address = |machine: &DCSMachine| nics(machine).iter().any(|nic| nic.address == address);
         self.unwritten.correct(self.machines.by_index(BY_ADDRESS, address), has_address)
+    }
+
+    /// Returns the `DCSCluster`s that have a virtual IP address.
+    pub fn infras_with_address(&self, address: &str) -> Vec<Arc<DCSCluster>> {
+        self.infras.by_index(BY_ADDRESS, address)
+    }
+
+    /// Returns the pools that keep an IP address for a retained VM.
+    pub fn pools_retaining(&self, address: &str) -> Vec<Arc<DCSIpHostnamePool>> {
+        self.pools.by_index(BY_ADDRESS, address)
+    }
+
+    /// Returns the claims that refer to an `IPAddress`.
+    pub fn claims_of_address(&self, address: &ObjectKey) -> Vec<Arc<IPAddressClaim>> {
+        self.address_claims.by_index(BY_ADDRESS, &address.to_string())
+    }
+
+    /// Returns the remediations of a Cluster.
+    pub fn remediations_of_cluster(&self, cluster: &ObjectKey) -> Vec<Arc<DCSRemediation>> {
+        self.remediations.by_index(BY_CLUSTER, &cluster.to_string())
     }
 
     /// Returns the machines that wait for a task of a site.
@@ -145,17 +176,27 @@ impl Caches {
         self.pools.by_index(BY_INFRA, &ObjectKey::of(infra).to_string())
     }
 
+    /// Returns the pools whose record of volumes cannot be parsed.
+    pub fn unreadable_pools(&self) -> Vec<Arc<DCSIpHostnamePool>> {
+        self.pools.by_index(BY_INFRA, UNREADABLE)
+    }
+
     /// Returns the pools whose disks wait for a task of a site.
     pub fn pools_of_task(&self, task: &str) -> Vec<Arc<DCSIpHostnamePool>> {
         self.pools.by_index(BY_TASK, task)
     }
 
-    /// Returns the machines at the site of `infra` whose VM is being created or queued for creation.
-    pub fn creation_queue(&self, infra: &DCSCluster) -> Vec<Arc<DCSMachine>> {
+    /// Returns the machines at the site of `infra` whose VM is being created, then the waiting ones in their order. Those
+    /// can be many, and are looked up only if the caller reads that far.
+    pub fn creation_queue(&self, infra: &DCSCluster) -> impl Iterator<Item = Arc<DCSMachine>> {
         let site = Some(site_of(infra));
-        let mut queue = self.unwritten.correct(self.machines.by_index(BY_QUEUE, BY_QUEUE), is_queued);
-        queue.retain(|machine| self.site_of(&**machine) == site);
-        queue
+        let in_state = |state| {
+            let stored = self.machines.by_index(BY_QUEUE, state);
+            let mut machines = self.unwritten.correct(stored, |machine| queue_state(machine) == Some(state));
+            machines.sort_by_cached_key(|machine| queue_order(machine));
+            machines
+        };
+        [CREATING, WAITING].into_iter().flat_map(in_state).filter(move |machine| self.site_of(&**machine) == site)
     }
 
     /// Returns the Machine that owns a `DCSMachine`. A deleted one must find it without an owner reference too.
@@ -231,6 +272,15 @@ fn labeled_cluster<K: Resource<DynamicType = ()>>(object: &K) -> Vec<String> {
 
 fn disk_records(pool: &DCSIpHostnamePool) -> impl Iterator<Item = disks::DiskRecord> {
     disks::from_pool(pool).unwrap_or_default().into_values()
+}
+
+fn infras_of_volumes(pool: &DCSIpHostnamePool) -> Vec<String> {
+    let Ok(records) = disks::from_pool(pool) else { return vec![UNREADABLE.to_owned()] };
+    records.into_values().map(|record| ObjectKey::of(pool).with_name(record.cluster).to_string()).collect()
+}
+
+fn queue_state(machine: &DCSMachine) -> Option<&'static str> {
+    queued_record(machine).map(|record| if record.attempt.is_some() { CREATING } else { WAITING })
 }
 
 fn task_of(machine: &DCSMachine) -> Option<String> {

@@ -167,7 +167,8 @@ impl<K: CacheableResource> Informer<K> {
         self.shared.store.read().by_index(index, value)
     }
 
-    /// Returns all objects, ordered by key.
+    /// Returns all objects, ordered by key. Reconciles and event handlers use an index instead, or the cost of each cluster
+    /// grows with their number.
     pub fn all(&self) -> Vec<Arc<K>> {
         self.shared.store.read().all()
     }

@@ -8,11 +8,10 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions::{self, ConditionUpdate},
-    labels, owner, paused,
+    owner, paused,
     v1beta2::{Cluster, GROUP as CORE, Machine},
 };
 use jiff::Timestamp;
-use kube::ResourceExt;
 use manager::{
     ErrorCategory, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock, fault,
 };
@@ -293,16 +292,13 @@ fn map_machine(old: Option<&DCSMachine>, new: Option<&DCSMachine>) -> Vec<Object
 fn map_cluster(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
     let facts = |cluster: &Cluster| cluster.spec.paused;
     let Some(cluster) = new.filter(|_| old.map(facts) != new.map(facts)) else { return Vec::new() };
-    let mut remediations = caches.remediations.all();
-    remediations.retain(|remediation| {
-        remediation.namespace() == cluster.namespace()
-            && remediation.labels().get(labels::CLUSTER_NAME) == cluster.metadata.name.as_ref()
-    });
+    let remediations = caches.remediations_of_cluster(&ObjectKey::of(cluster));
     remediations.iter().map(|remediation| ObjectKey::of(&**remediation)).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster_api::labels;
     use rstest::rstest;
     use serde_json::Value;
 

@@ -1,6 +1,9 @@
 //! Persistent state of a machine, stored as an annotation of its `DCSMachine`. The status is rebuilt from it.
 
+use cluster_api::labels;
 use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+use manager::ObjectKey;
 use serde::{Deserialize, Serialize};
 
 use super::{encryption::KeysInUse, format};
@@ -260,9 +263,10 @@ impl MachineRecord {
     }
 }
 
-/// Returns whether the VM of a machine is being created or queued for creation.
-pub fn is_queued(machine: &DCSMachine) -> bool {
-    queued_record(machine).is_some()
+/// Returns the key by which waiting machines are ordered: control plane machines first, then older ones.
+pub fn queue_order(machine: &DCSMachine) -> (bool, Option<Timestamp>, ObjectKey) {
+    let is_worker = !machine.labels().contains_key(labels::CONTROL_PLANE);
+    (is_worker, machine.metadata.creation_timestamp.as_ref().map(|time| time.0), ObjectKey::of(machine))
 }
 
 /// Returns the record of a machine whose VM is being created or queued for creation. A VM that waits for its persistent

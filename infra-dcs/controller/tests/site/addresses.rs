@@ -1,14 +1,18 @@
-//! Addresses that an IPAM provider assigns.
+//! Addresses that an IPAM provider assigns, or that other objects hold.
 
-use cluster_api::ipam::{GROUP, IPAddress, IPAddressClaim};
+use cluster_api::{
+    ipam::{GROUP, IPAddress, IPAddressClaim},
+    v1beta2::Cluster,
+};
 use dcs_controller::{
-    api::{self, ADDRESS_CLAIM_FINALIZER, DCSMachine, condition_types},
-    records::machine::MachineRecord,
+    api::{self, ADDRESS_CLAIM_FINALIZER, DCSCluster, DCSIpHostnamePool, DCSMachine, condition_types},
+    records::{ip_claims, machine::MachineRecord},
 };
 use dcs_proto::{MachineError, error::Reason};
+use rstest::rstest;
 use serde_json::json;
 
-use super::world::World;
+use super::{machines::creating, world::World};
 
 #[tokio::test(start_paused = true)]
 async fn machine_gets_its_address_from_an_ipam_provider() {
@@ -65,4 +69,29 @@ async fn deleted_claim_without_machine_is_released() {
     world.delete::<IPAddressClaim>("m");
     world.start();
     world.until("released", || world.get::<IPAddressClaim>("m").is_none().then_some(())).await;
+}
+
+#[rstest]
+#[case::virtual_address("the load balancer of DCSCluster default/other")]
+#[case::retained_vm("the retained VM urn:vm of DCSIpHostnamePool other")]
+#[tokio::test(start_paused = true)]
+async fn machine_waits_for_an_address_of_another_object(#[case] holder: &str) {
+    let world = World::new();
+    creating(&world, &[("attempt", json!(null))]);
+    if holder.contains("DCSCluster") {
+        let balancer = json!({"type": "internal", "host": "10.0.0.7", "port": 6443});
+        world.create::<DCSCluster>(json!({"metadata": {"name": "other"}, "spec": {
+            "controlPlaneLoadBalancer": balancer, "credentialSecretRef": {"name": "login"}, "networkType": "kube-ovn"}}));
+    } else {
+        let claims = json!({"10.0.0.7": {"machine": "deleted", "vm": "urn:vm", "retained": true}});
+        let metadata = json!({"name": "other", "annotations": {ip_claims::ANNOTATION: claims.to_string()}});
+        world.create::<DCSIpHostnamePool>(json!({"metadata": metadata, "spec": {"pool": [{"ip": "10.0.0.7"}]}}));
+    }
+    world.change::<Cluster>("c", json!({"status": {"initialization": {"infrastructureProvisioned": true}}}));
+    world.start();
+    let names_holder = || {
+        let conditions = world.get::<DCSMachine>("m")?.status?.conditions;
+        conditions.into_iter().filter_map(|condition| condition.message).find(|message| message.contains(holder))
+    };
+    world.until("reported", names_holder).await;
 }

@@ -130,7 +130,7 @@ impl ClusterReconciler {
         if api::provider_finalizer(&context.infra.metadata).is_none() {
             return Ok(Outcome::AwaitChange);
         }
-        let pools = self.caches.pools.all();
+        let pools = [self.caches.pools_of_infra(&context.infra), self.caches.unreadable_pools()].concat();
         let pools = disks::pools_with_volumes_of(pools.iter().map(AsRef::as_ref), &context.infra);
         let is_in_use = context.cluster.as_ref().is_some_and(|cluster| !cluster.is_deleting());
         if let Some((message, event)) = decide::remaining_objects(context, &pools, is_in_use) {

@@ -82,17 +82,18 @@ impl Caches {
             }
             servers.iter().any(|server| nics(server).first().is_some_and(|its| share_network(nic, its, are_neighbours)))
         };
-        let mut others = self.infras.all();
-        others
-            .retain(|other| virtual_address(other) == Some(&nic.address) && !(is_served && other.uid() == infra.uid()));
+        let mut others = self.infras_with_address(&nic.address);
+        others.retain(|other| !(is_served && other.uid() == infra.uid()));
         let other = others.into_iter().find(|other| holds(other))?;
         Some(format!("the load balancer of DCSCluster {}", ObjectKey::of(&*other)))
     }
 
     fn retained_vm_with(&self, nic: &Nic, machine: &DCSMachine) -> Option<String> {
-        self.pools.all().iter().filter(|pool| pool.namespace() == machine.namespace()).find_map(|pool| {
-            let claim = ip_claims::from_pool(pool).remove(&nic.address).filter(|claim| claim.retained)?;
-            Some(format!("the retained VM {} of DCSIpHostnamePool {}", claim.vm, pool.name_any()))
-        })
+        self.pools_retaining(&nic.address).iter().filter(|pool| pool.namespace() == machine.namespace()).find_map(
+            |pool| {
+                let claim = ip_claims::from_pool(pool).remove(&nic.address)?;
+                Some(format!("the retained VM {} of DCSIpHostnamePool {}", claim.vm, pool.name_any()))
+            },
+        )
     }
 }

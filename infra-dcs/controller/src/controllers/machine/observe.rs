@@ -17,7 +17,7 @@ use crate::{
     controllers::decision::{MAX_READS, read},
     records::{
         ip_claims::{self, RecordedAddresses},
-        machine::{MachineRecord, is_queued, vm_name},
+        machine::{MachineRecord, vm_name},
     },
     site::{Purpose, Site},
 };
@@ -48,11 +48,7 @@ impl MachineReconciler {
     /// Returns whether the site has capacity to create this machine's VM now.
     fn permit(&self, context: &MachineContext) -> bool {
         let Some(infra) = &context.infra else { return false };
-        if !is_queued(&context.machine) {
-            return true;
-        }
-        let queue = self.caches.creation_queue(infra);
-        permits::is_granted(&context.machine, queue.iter().map(AsRef::as_ref), self.clock.now())
+        permits::is_granted(&context.machine, self.caches.creation_queue(infra), self.clock.now())
     }
 
     /// Decides on the next step and reads the facts from the site that the decision needs.

@@ -4,61 +4,53 @@
 //! older machines. The first [`MAX_CREATIONS`] of them may create their VM. Each reconcile computes the order from the
 //! same cache, so no lock is needed.
 
+use std::sync::Arc;
+
 use jiff::{SignedDuration, Timestamp};
 
 use super::decide::MAX_CREATIONS;
-use crate::{api::DCSMachine, records::machine::queued_record};
+use crate::{
+    api::DCSMachine,
+    records::machine::{queue_order, queued_record},
+};
 
 /// Time after which a creation that does not finish no longer blocks other machines.
 const CREATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 
-/// Returns whether the VM of `machine` may be created now. `others` are the other machines of the site.
-pub fn is_granted<'a>(machine: &DCSMachine, others: impl IntoIterator<Item = &'a DCSMachine>, now: Timestamp) -> bool {
-    let own = rank(machine, now);
-    let Some(own) = own else { return true };
-    let ahead = others.into_iter().filter_map(|other| rank(other, now)).filter(|other| *other < own);
-    ahead.take(MAX_CREATIONS).count() < MAX_CREATIONS
+/// Returns whether a machine without an attempt may create its VM now. `queue` has the machines of the site in their order.
+pub fn is_granted(machine: &DCSMachine, queue: impl Iterator<Item = Arc<DCSMachine>>, now: Timestamp) -> bool {
+    if state(machine, now).is_none() {
+        return true;
+    }
+    let last = queue.filter_map(|other| Some((state(&other, now)?, other))).nth(MAX_CREATIONS - 1);
+    last.is_none_or(|(state, last)| state == State::Waiting && queue_order(machine) <= queue_order(&last))
 }
 
 /// Returns whether the change from `old` to `new` allows another machine of the site to create its VM.
 pub fn frees_permit(old: &DCSMachine, new: Option<&DCSMachine>, now: Timestamp) -> bool {
-    let is_under_way = |machine| rank(machine, now).is_some_and(|(waits, ..)| !waits);
-    is_under_way(old) && !new.is_some_and(is_under_way)
+    let is_creating = |machine| state(machine, now) == Some(State::Creating);
+    is_creating(old) && !new.is_some_and(is_creating)
 }
 
-/// Returns the machines of `queue` that may create their VMs next.
-pub fn next_in_queue<'a>(queue: impl IntoIterator<Item = &'a DCSMachine>, now: Timestamp) -> Vec<&'a DCSMachine> {
-    let mut waiting: Vec<_> = queue
-        .into_iter()
-        .filter_map(|machine| Some((rank(machine, now).filter(|(waits, ..)| *waits)?, machine)))
-        .collect();
-    waiting.sort_by(|(one, _), (other, _)| one.cmp(other));
-    waiting.into_iter().take(MAX_CREATIONS).map(|(_, machine)| machine).collect()
+/// Returns the machines of the ordered `queue` that may create their VMs next.
+pub fn next_in_queue(queue: impl Iterator<Item = Arc<DCSMachine>>, now: Timestamp) -> Vec<Arc<DCSMachine>> {
+    queue.filter(|machine| state(machine, now) == Some(State::Waiting)).take(MAX_CREATIONS).collect()
 }
 
-type Rank = (bool, bool, Option<Timestamp>, String, String);
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Creating,
+    Waiting,
+}
 
-/// Returns the position of a machine in the order, or `None` if it neither creates a VM nor waits to do so.
-fn rank(machine: &DCSMachine, now: Timestamp) -> Option<Rank> {
-    let record = queued_record(machine)?;
-    let waits = match &record.attempt {
-        None => true,
-        Some(attempt) if attempt.not_before.is_some_and(|moment| moment > now) => return None,
-        Some(attempt) if now.duration_since(attempt.at) > CREATION_TIMEOUT => return None,
-        Some(_) => false,
-    };
-    let meta = &machine.metadata;
-    let control_plane =
-        meta.labels.as_ref().is_some_and(|labels| labels.contains_key(cluster_api::labels::CONTROL_PLANE));
-    let created = meta.creation_timestamp.as_ref().map(|time| time.0);
-    // `false` sorts before `true`.
-    Some((
-        waits,
-        !control_plane,
-        created,
-        meta.namespace.clone().unwrap_or_default(),
-        meta.name.clone().unwrap_or_default(),
-    ))
+/// Returns `None` if a machine neither creates a VM nor waits to do so.
+fn state(machine: &DCSMachine, now: Timestamp) -> Option<State> {
+    match queued_record(machine)?.attempt {
+        None => Some(State::Waiting),
+        Some(attempt) if attempt.not_before.is_some_and(|moment| moment > now) => None,
+        Some(attempt) if now.duration_since(attempt.at) > CREATION_TIMEOUT => None,
+        Some(_) => Some(State::Creating),
+    }
 }
 
 #[cfg(test)]
@@ -92,22 +84,33 @@ mod tests {
         machine
     }
 
+    /// Three machines whose VMs are being created, then a control plane machine and a worker that wait.
+    fn queue() -> Vec<Arc<DCSMachine>> {
+        let mut waiting = [machine("a-worker", false, false), machine("z-control", true, false)];
+        waiting.sort_by_key(queue_order);
+        (0..3).map(|index| machine(&format!("busy-{index}"), false, true)).chain(waiting).map(Arc::new).collect()
+    }
+
     #[test]
     fn grants_four_permits_to_control_planes_first() {
         let now = Timestamp::UNIX_EPOCH;
-        let mut all: Vec<_> = (0..3).map(|index| machine(&format!("busy-{index}"), false, true)).collect();
-        all.extend([machine("a-worker", false, false), machine("z-control", true, false)]);
-        let may = |name: &str| {
-            let own = all.iter().find(|machine| machine.metadata.name.as_deref() == Some(name)).unwrap();
-            is_granted(own, &all, now)
-        };
-        assert!(may("z-control"));
-        assert!(!may("a-worker"));
-        let turn: Vec<_> =
-            next_in_queue(&all, now).into_iter().filter_map(|machine| machine.metadata.name.as_deref()).collect();
-        assert_eq!(turn, ["z-control", "a-worker"]);
+        let (control_plane, worker) = (machine("z-control", true, false), machine("a-worker", false, false));
+        assert!(is_granted(&control_plane, queue().into_iter(), now));
+        assert!(!is_granted(&worker, queue().into_iter(), now));
+        let next = next_in_queue(queue().into_iter(), now);
+        let names: Vec<_> = next.iter().filter_map(|machine| machine.metadata.name.as_deref()).collect();
+        assert_eq!(names, ["z-control", "a-worker"]);
         let later = now.checked_add(CREATION_TIMEOUT + SignedDuration::from_secs(1)).unwrap();
-        assert!(is_granted(&all[3], &all, later), "a creation that never ends does not block other machines");
+        assert!(is_granted(&worker, queue().into_iter(), later), "a creation that never ends does not block others");
+    }
+
+    #[test]
+    fn reads_only_the_head_of_a_long_queue() {
+        let (worker, mut read) = (Arc::new(machine("worker", false, false)), 0);
+        let long = || queue().into_iter().chain(std::iter::repeat_n(Arc::clone(&worker), 1000));
+        assert!(!is_granted(&worker, long().inspect(|_| read += 1), Timestamp::UNIX_EPOCH));
+        next_in_queue(long().inspect(|_| read += 1), Timestamp::UNIX_EPOCH);
+        assert_eq!(read, MAX_CREATIONS + 3 + MAX_CREATIONS);
     }
 
     #[test]

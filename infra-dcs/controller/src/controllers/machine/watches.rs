@@ -45,8 +45,7 @@ fn map_freed_permit(
 ) -> Vec<ObjectKey> {
     let Some(old) = old.filter(|old| permits::frees_permit(old, new, now)) else { return Vec::new() };
     let Some(infra) = caches.infra_of(old) else { return Vec::new() };
-    let queue = caches.creation_queue(&infra);
-    permits::next_in_queue(queue.iter().map(AsRef::as_ref), now).into_iter().map(ObjectKey::of).collect()
+    keys(&permits::next_in_queue(caches.creation_queue(&infra), now))
 }
 
 /// Maps a Machine to its `DCSMachine`.
@@ -101,10 +100,7 @@ fn map_address_claim(old: Option<&IPAddressClaim>, new: Option<&IPAddressClaim>)
 /// Maps an `IPAddress` to the `DCSMachine` whose claim refers to it.
 fn map_address(caches: &Caches, old: Option<&IPAddress>, new: Option<&IPAddress>) -> Vec<ObjectKey> {
     let Some(address) = new.filter(|new| old.is_none_or(|old| old.spec != new.spec)) else { return Vec::new() };
-    let mut claims = caches.address_claims.all();
-    claims.retain(|claim| {
-        claim.namespace() == address.namespace() && claim.address() == address.metadata.name.as_deref()
-    });
+    let claims = caches.claims_of_address(&ObjectKey::of(address));
     claims.iter().map(|claim| ObjectKey::of(&**claim)).collect()
 }
 
