@@ -1,5 +1,6 @@
 //! People and tools. Their requests pass the webhooks of the provider, and their mistakes are faults of a world.
 
+use dcs_controller::records::requests::{DELETE_VOLUMES, RECREATE_VOLUMES, RELEASE_ENTRIES};
 use futures::future::BoxFuture;
 use kube_model::Propagation;
 use manager::webhook::{Operation, Request};
@@ -77,7 +78,10 @@ impl User<'_> {
         self.update(kind, &old, manifest)?;
         let records = |object: &Value| {
             let annotations = object["metadata"]["annotations"].as_object().into_iter().flatten();
-            let records: Vec<_> = annotations.filter(|(name, _)| name.contains(".cluster.x-k8s.io/")).collect();
+            // A request is the user's, who withdraws it with a manifest that lacks it.
+            let requests = [DELETE_VOLUMES, RECREATE_VOLUMES, RELEASE_ENTRIES];
+            let is_record = |name: &str| name.contains(".cluster.x-k8s.io/") && !requests.contains(&name);
+            let records: Vec<_> = annotations.filter(|(name, _)| is_record(name)).collect();
             json!([records, object["metadata"]["finalizers"], object["spec"]["vmUrn"]])
         };
         let (before, after) = (records(&old), self.world.user.get(kind, name).map(|new| records(&new)));
