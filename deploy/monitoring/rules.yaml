@@ -66,10 +66,7 @@ spec:
           No provider reaches {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}, so its machines are neither
           created nor repaired. Run kubectl basalt why.
     - alert: CertificateExpiring
-      expr: |-
-        certificate_expiry_timestamp_seconds{kind=~".*CA"} - time() < 365 * 86400
-        or certificate_expiry_timestamp_seconds{kind!="Webhook"} - time() < 60 * 86400
-        or certificate_expiry_timestamp_seconds - time() < 10 * 86400
+      expr: certificate_warning_timestamp_seconds < time()
       for: 1h
       labels:
         severity: warning

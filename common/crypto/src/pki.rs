@@ -290,9 +290,15 @@ pub fn validities(bundle: &str) -> Vec<(Timestamp, Timestamp)> {
     pem::parse_many(bundle).unwrap_or_default().iter().map(read).collect::<Option<_>>().unwrap_or_default()
 }
 
-/// Returns whether a validity ends within some days. A short one does so only in its last third.
-pub fn ends_soon((from, end): (Timestamp, Timestamp), days: i32, now: Timestamp) -> bool {
-    end.duration_since(now) < SignedDuration::from_hours(24 * i64::from(days)).min(end.duration_since(from) / 3)
+/// Returns the time some days before the end of a validity, or the beginning of its last third if that is later.
+pub fn warning_time((from, end): (Timestamp, Timestamp), days: i32) -> Timestamp {
+    let notice = SignedDuration::from_hours(24 * i64::from(days)).min(end.duration_since(from) / 3);
+    end.checked_sub(notice).unwrap_or(end)
+}
+
+/// Returns whether the [`warning_time`] of a validity has passed.
+pub fn ends_soon(validity: (Timestamp, Timestamp), days: i32, now: Timestamp) -> bool {
+    warning_time(validity, days) < now
 }
 
 /// Returns whether a CA of a bundle has signed the first certificate of a PEM text.

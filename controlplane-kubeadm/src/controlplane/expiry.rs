@@ -1,4 +1,4 @@
-//! Reports the certificates of a cluster that expire soon, in a condition and a metric.
+//! Reports the certificates of a cluster that expire soon, in a condition and in metrics.
 
 use std::time::Duration;
 
@@ -74,11 +74,12 @@ impl Certificate {
     }
 }
 
-/// Sets the metric of each kind.
+/// Sets the metrics of each kind.
 pub fn export(metrics: &Metrics, cluster: &ObjectKey, certificates: &[Certificate]) {
     for kind in KINDS {
-        let first = certificates.iter().filter(|it| it.kind == kind).map(Certificate::end).min();
-        metrics.set_expiry(cluster, kind.0, first);
+        let of_kind = certificates.iter().filter(|certificate| certificate.kind == kind);
+        let validities: Vec<_> = of_kind.map(|certificate| certificate.validity).collect();
+        metrics.set_expiry(cluster, kind.0, kind.1, &validities);
     }
 }
 
@@ -264,5 +265,31 @@ mod tests {
         assert!(metrics.render().contains(r#"seconds{namespace="n",cluster="c",kind="EtcdCA"} 864000"#));
         export(&metrics, &cluster, &[]);
         assert!(!metrics.render().contains("EtcdCA"));
+    }
+
+    fn exported(metric: &str, certificates: &[Certificate]) -> Timestamp {
+        let metrics = Metrics::default();
+        export(&metrics, &ObjectKey::new("n", "c"), certificates);
+        let text = metrics.render();
+        let line = text.lines().find(|line| line.starts_with(metric)).unwrap();
+        Timestamp::from_second(line.rsplit(' ').next().unwrap().parse().unwrap()).unwrap()
+    }
+
+    fn lasting(kind: Kind, holder: &str, days: i32) -> Certificate {
+        let start = Timestamp::UNIX_EPOCH;
+        Certificate { kind, holder: holder.to_owned(), validity: Some((start, start + DAY * days)) }
+    }
+
+    #[test]
+    fn alert_begins_with_the_condition() {
+        let metric = "certificate_warning_timestamp_seconds";
+        let rules = include_str!("../../../deploy/monitoring/rules.yaml");
+        assert!(rules.contains(&format!("expr: {metric} < time()\n")));
+        for days in [30, 365, 3650] {
+            let found = [lasting(CLUSTER_CA, "Secret c-ca", days)];
+            let warning = exported(metric, &found);
+            assert!(report(&found, warning).is_none(), "{days}");
+            assert!(report(&found, warning + SignedDuration::from_secs(1)).is_some(), "{days}");
+        }
     }
 }

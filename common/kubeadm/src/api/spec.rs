@@ -167,7 +167,7 @@ pub struct ClusterConfiguration {
     #[schemars(range(min = 1, max = 1095))]
     pub certificate_validity_period_days: Option<i32>,
     /// Validity of the certificate authorities that are generated for the cluster, in days, from 1 to 36500.
-    /// Defaults to 3650, ten years. Cannot be changed on an existing control plane.
+    /// Defaults to 3650, ten years. A change on a control plane replaces no Machine, and applies at the next rotation.
     #[serde(skip_serializing_if = "Option::is_none", rename = "caCertificateValidityPeriodDays")]
     #[schemars(range(min = 1, max = 36500))]
     pub ca_certificate_validity_period_days: Option<i32>,

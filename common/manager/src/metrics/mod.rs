@@ -99,6 +99,7 @@ pub struct Metrics {
     apply_hits: Family<ApplyLabels, Counter>,
     apply_misses: Family<ApplyLabels, Counter>,
     expiries: Family<ExpiryLabels, Gauge>,
+    expiry_warnings: Family<ExpiryLabels, Gauge>,
 }
 
 fn seconds() -> Histogram {
@@ -136,6 +137,7 @@ impl Default for Metrics {
             apply_hits: Family::default(),
             apply_misses: Family::default(),
             expiries: Family::default(),
+            expiry_warnings: Family::default(),
         };
         metrics.register(&mut metrics.registry.lock());
         metrics.register_cluster_api(&mut metrics.registry.lock());
@@ -211,6 +213,11 @@ impl Metrics {
             "Unix time at which the first certificate of a kind expires, or 0 if it cannot be read",
             self.expiries.clone(),
         );
+        registry.register(
+            "certificate_warning_timestamp_seconds",
+            "Unix time from which a certificate of a kind should be renewed, or 0 if one cannot be read",
+            self.expiry_warnings.clone(),
+        );
         registry.register_collector(Box::new(process::Process));
     }
 
@@ -273,13 +280,25 @@ impl Metrics {
         self.updates.lock().push(Box::new(update));
     }
 
-    /// Sets the time at which the certificates of a kind expire. `None` removes it.
-    pub fn set_expiry(&self, cluster: &ObjectKey, kind: &'static str, time: Option<Timestamp>) {
+    /// Sets the times at which the certificates of a kind expire and should be renewed. A validity is `None` if its
+    /// certificate cannot be read. Without certificates, the times are removed.
+    pub fn set_expiry(
+        &self,
+        cluster: &ObjectKey,
+        kind: &'static str,
+        warning_days: i32,
+        validities: &[Option<(Timestamp, Timestamp)>],
+    ) {
         let labels = ExpiryLabels { namespace: cluster.namespace.clone(), cluster: cluster.name.clone(), kind };
-        match time {
-            Some(time) => _ = self.expiries.get_or_create(&labels).set(time.as_second()),
-            None => _ = self.expiries.remove(&labels),
-        }
+        let warning_time = |validity| crypto::pki::warning_time(validity, warning_days).as_second();
+        let Some(warning) = validities.iter().map(|validity| validity.map_or(0, warning_time)).min() else {
+            self.expiries.remove(&labels);
+            self.expiry_warnings.remove(&labels);
+            return;
+        };
+        let end = validities.iter().map(|validity| validity.map_or(0, |(_, end)| end.as_second())).min();
+        self.expiries.get_or_create(&labels).set(end.unwrap_or(0));
+        self.expiry_warnings.get_or_create(&labels).set(warning);
     }
 
     /// Returns a sample of each metric, from which the reference in the manual is generated.
@@ -314,11 +333,12 @@ impl Metrics {
             apply_hits,
             apply_misses,
             expiries,
+            expiry_warnings,
         } = &metrics;
         let of_controllers: [&dyn Sampled; 8] =
             [reconciles, errors, terminal_errors, failures, reconcile_seconds, active_workers, max_workers, panics];
-        let others: [&dyn Sampled; 8] =
-            [queue_depth, queue_adds, retries, work_seconds, requests, webhooks, leading, expiries];
+        let others: [&dyn Sampled; 9] =
+            [queue_depth, queue_adds, retries, work_seconds, requests, webhooks, leading, expiries, expiry_warnings];
         let of_work: [&dyn Sampled; 5] =
             [queue_seconds, unfinished_work, longest_work, stale_cache_skips, webhook_seconds];
         let of_clusters: [&dyn Sampled; 4] = [connections, probes, apply_hits, apply_misses];

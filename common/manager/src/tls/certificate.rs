@@ -25,6 +25,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{ObjectKey, metrics::Metrics};
 
+/// Days before its expiry from which the certificate of webhooks is reported.
+const WARNING_DAYS: i32 = 10;
+
 /// The certificate files are missing or invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
@@ -74,8 +77,9 @@ impl Certificate {
     pub(crate) fn set(&self, chain: &[u8], key: &[u8]) -> Result<(), String> {
         self.current.store(Some(Arc::new(certified_key(chain, key)?)));
         if let Some((metrics, namespace)) = &self.reported {
-            let end = crypto::pki::expiry(&String::from_utf8_lossy(chain)).unwrap_or_default();
-            metrics.set_expiry(&ObjectKey::new(namespace, ""), "Webhook", Some(end));
+            let blocks = crypto::pki::split(&String::from_utf8_lossy(chain));
+            let validity = blocks.first().and_then(|leaf| crypto::pki::validities(leaf).pop());
+            metrics.set_expiry(&ObjectKey::new(namespace, ""), "Webhook", WARNING_DAYS, &[validity]);
         }
         Ok(())
     }

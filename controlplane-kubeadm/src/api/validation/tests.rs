@@ -132,7 +132,7 @@ fn parses_the_coredns_version_from_the_image_tag(#[case] tag: &str, #[case] vers
 #[case::rebuild("/spec/version", json!("v1.34.5-4"), &[])]
 #[case::certificates_dir("/spec/kubeadmConfigSpec/clusterConfiguration/certificatesDir", json!("/b"), &["spec.kubeadmConfigSpec.clusterConfiguration.certificatesDir"])]
 #[case::endpoint("/spec/kubeadmConfigSpec/clusterConfiguration/controlPlaneEndpoint", json!("a:6443"), &["spec.kubeadmConfigSpec.clusterConfiguration.controlPlaneEndpoint"])]
-#[case::authority("/spec/kubeadmConfigSpec/clusterConfiguration/caCertificateValidityPeriodDays", json!(900), &["spec.kubeadmConfigSpec.clusterConfiguration.caCertificateValidityPeriodDays"])]
+#[case::authority("/spec/kubeadmConfigSpec/clusterConfiguration/caCertificateValidityPeriodDays", json!(900), &[])]
 #[case::leaves("/spec/kubeadmConfigSpec/clusterConfiguration/certificateValidityPeriodDays", json!(90), &[])]
 #[case::algorithm("/spec/kubeadmConfigSpec/clusterConfiguration/encryptionAlgorithm", json!("ECDSA-P256"), &[])]
 #[case::gates("/spec/kubeadmConfigSpec/clusterConfiguration/featureGates", json!({"A": true}), &[])]

@@ -24,6 +24,7 @@ const MUTABLE: &[&str] = &[
     "spec.kubeadmConfigSpec.clusterConfiguration.controllerManager*",
     "spec.kubeadmConfigSpec.clusterConfiguration.scheduler*",
     "spec.kubeadmConfigSpec.clusterConfiguration.certificateValidityPeriodDays",
+    "spec.kubeadmConfigSpec.clusterConfiguration.caCertificateValidityPeriodDays",
     "spec.kubeadmConfigSpec.clusterConfiguration.encryptionAlgorithm",
     "spec.kubeadmConfigSpec.initConfiguration.*",
     "spec.kubeadmConfigSpec.joinConfiguration.*",

@@ -168,6 +168,8 @@ fn normalize(config: &KubeadmConfigSpec, reference: &KubeadmConfigSpec) -> Kubea
     let reference_cluster = reference.cluster_configuration.clone().unwrap_or_default();
     cluster.control_plane_endpoint = reference_cluster.control_plane_endpoint;
     cluster.dns = reference_cluster.dns;
+    // The provider generates the certificate authorities, so kubeadm does not use their validity.
+    cluster.ca_certificate_validity_period_days = reference_cluster.ca_certificate_validity_period_days;
     // A Machine that was created by a restore need not be replaced for it.
     if let Some(local) = cluster.etcd.as_mut().and_then(|etcd| etcd.local.as_mut()) {
         local.extra_args.retain(|argument| *argument != kubeadm::restore::existing_data());

@@ -68,6 +68,18 @@ fn ignores_defaults_and_fields_that_change_in_place() {
     assert!(rollout_reasons(&desired, &machine(), Some(&config), None, now()).is_empty());
 }
 
+#[rstest]
+#[case(KubeadmCommand::Init)]
+#[case(KubeadmCommand::Join)]
+fn keeps_machines_when_the_validity_of_authorities_changes(#[case] command: KubeadmCommand) {
+    let mut desired = sample_desired_state();
+    for days in [Some(365), Some(3650), None] {
+        let config = kubeadm_config_spec(&desired, command);
+        desired.config.cluster_configuration.as_mut().unwrap().ca_certificate_validity_period_days = days;
+        assert!(config_matches(&desired, &config), "{days:?}");
+    }
+}
+
 #[test]
 fn recognizes_a_join_configuration_without_control_plane() {
     let desired = sample_desired_state();

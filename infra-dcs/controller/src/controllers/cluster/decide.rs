@@ -93,13 +93,20 @@ pub(super) fn evaluate_login(result: &LoginResult) -> (ConditionUpdate, Duration
     }
 }
 
-/// Returns the condition if a certificate of `caBundle`, given by its validity, expires within 60 days.
+/// Days before its expiry from which a certificate of `caBundle` is reported.
+pub(super) const WARNING_DAYS: i32 = 60;
+
+/// Returns the condition if a certificate of `caBundle`, given by its validity, expires soon.
 pub(super) fn expiring(
     infra: &DCSCluster,
     bundle: &[(Timestamp, Timestamp)],
     now: Timestamp,
 ) -> Option<ConditionUpdate> {
-    let end = bundle.iter().filter(|validity| crypto::pki::ends_soon(**validity, 60, now)).map(|(_, end)| end).min()?;
+    let end = bundle
+        .iter()
+        .filter(|validity| crypto::pki::ends_soon(**validity, WARNING_DAYS, now))
+        .map(|(_, end)| end)
+        .min()?;
     let (secret, date) = (&infra.spec.credential_secret_ref.name, end.strftime("%Y-%m-%d"));
     let message =
         format!("a certificate in caBundle of Secret {secret} expires on {date}: replace it with its successor");

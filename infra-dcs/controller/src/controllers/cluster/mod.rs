@@ -173,7 +173,7 @@ impl ClusterReconciler {
 impl Reconciler for ClusterReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
         let Some(infra) = self.caches.infras.get(key) else {
-            self.metrics.set_expiry(key, SITE_CERTIFICATE, None);
+            self.metrics.set_expiry(key, SITE_CERTIFICATE, decide::WARNING_DAYS, &[]);
             return Ok(Outcome::AwaitChange);
         };
         if is_external(&infra) {
@@ -213,7 +213,8 @@ impl Reconciler for ClusterReconciler {
         }
         let Login { condition, site, retry_after } = self.log_in(&context).await?;
         let bundle = self.read_bundle(&context).await?;
-        self.metrics.set_expiry(key, SITE_CERTIFICATE, bundle.iter().map(|(_, end)| *end).min());
+        let validities: Vec<_> = bundle.iter().copied().map(Some).collect();
+        self.metrics.set_expiry(key, SITE_CERTIFICATE, decide::WARNING_DAYS, &validities);
         let mut conditions = vec![condition];
         conditions.extend(decide::expiring(&context.infra, &bundle, self.clock.now()));
         let Some(site) = site else {
