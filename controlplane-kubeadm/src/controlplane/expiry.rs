@@ -1,15 +1,19 @@
 //! Reports the certificates of a cluster that expire soon, in a condition and in metrics.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use cluster_api::{conditions::ConditionUpdate, labels::CERTIFICATES_EXPIRY};
 use crypto::pki;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, future, stream};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{certificates::v1::CertificateSigningRequest, core::v1::Secret};
 use kube::{Api, ResourceExt, api::ListParams};
 use kubeadm::{api::v1beta2::KubeadmConfig, kubeconfig, pki::Purpose};
 use manager::{ObjectKey, ReconcileError, metrics::Metrics, secrets::text, workload::WorkloadClient};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{ControlPlaneReconciler, desired_state::DesiredState, observe::ManagementState};
 use crate::{
@@ -147,35 +151,71 @@ impl ControlPlaneReconciler {
         let name = Purpose::ClusterCa.secret_name(&desired.cluster);
         let Some(authority) = self.secrets.get(desired, &name).await? else { return Ok(false) };
         let authority = text(&authority, "tls.crt");
-        let read = tokio::time::timeout(TIMEOUT, self.read_kubelets(client, &authority, now)).await.ok().flatten();
-        let read = read.unwrap_or_else(|| Certificate::all_in(KUBELET, "the Nodes", ""));
-        self.retained.lock().entry(key.clone()).or_default().certificates.kubelets = Some((now, read));
+        let read = self.read_kubelets(client, &authority, now).await;
+        let mut retained = self.retained.lock();
+        let kubelets = &mut retained.entry(key.clone()).or_default().certificates.kubelets;
+        let earlier = kubelets.take().map(|(_, earlier)| earlier).unwrap_or_default();
+        *kubelets = Some((now, with_earlier_dates(read, earlier)));
         Ok(true)
     }
 
-    /// Nothing verifies a serving certificate that a kubelet has signed itself.
+    /// Returns `None` if the Nodes cannot be listed.
     async fn read_kubelets(
         &self,
         client: &WorkloadClient,
         authority: &str,
         now: Timestamp,
     ) -> Option<Vec<Certificate>> {
-        let read = |server: Server| async move {
-            match self.actor.pods.ask(client, &server, None, Request::Nothing).await.map(|answer| answer.certificate) {
-                Ok(certificate) if !pki::is_issued_by(&certificate, authority) => Vec::new(),
-                presented => {
-                    Certificate::all_in(KUBELET, &format!("Node {}", server.node), &presented.unwrap_or_default())
-                }
-            }
+        let deadline = Instant::now() + TIMEOUT;
+        let servers = timeout_at(deadline, Server::kubelets(client)).await.ok()?.ok()?;
+        let ask = |server: Server| async move {
+            let answer = self.actor.pods.ask(client, &server, None, Request::Nothing).await;
+            answer.ok().map(|answer| answer.certificate)
         };
-        let servers = Server::kubelets(client).await.ok()?;
-        let nodes: Vec<_> = servers.iter().map(|server| server.node.clone()).collect();
-        let mut found = stream::iter(servers).map(read).buffered(PARALLEL).concat().await;
         let of_kubelets = ListParams::default().fields("spec.signerName=kubernetes.io/kube-apiserver-client-kubelet");
-        let requests = Api::all(client.client().clone()).list(&of_kubelets).await.ok()?;
-        found.extend(nodes.iter().filter_map(|node| not_renewed(node, &requests.items, now)));
+        let requests = Api::all(client.client().clone());
+        let listing = timeout_at(deadline, requests.list(&of_kubelets));
+        let (mut found, listed) = future::join(read_serving(&servers, ask, authority, deadline), listing).await;
+        if let Ok(Ok(listed)) = listed {
+            found.extend(servers.iter().filter_map(|server| not_renewed(&server.node, &listed.items, now)));
+        } else {
+            found.push(unreadable_nodes());
+        }
         Some(found)
     }
+}
+
+/// Returns the serving certificates of kubelets. Those that are not presented before the deadline count as unreadable.
+async fn read_serving<F: Future<Output = Option<String>>>(
+    servers: &[Server],
+    ask: impl Fn(Server) -> F,
+    authority: &str,
+    deadline: Instant,
+) -> Vec<Certificate> {
+    let read = |server: Server| future::join(future::ready(server.node.clone()), ask(server));
+    let answers = stream::iter(servers.to_vec()).map(read).buffer_unordered(PARALLEL);
+    let mut answers: BTreeMap<_, _> = answers.take_until(sleep_until(deadline)).collect().await;
+    let certificates = |server: &Server| match answers.remove(&server.node).flatten() {
+        // Nothing verifies a serving certificate that a kubelet has signed itself.
+        Some(certificate) if !pki::is_issued_by(&certificate, authority) => Vec::new(),
+        presented => Certificate::all_in(KUBELET, &format!("Node {}", server.node), &presented.unwrap_or_default()),
+    };
+    servers.iter().flat_map(certificates).collect()
+}
+
+/// Adds the last known dates of the kubelets that could not be read; of all if the Nodes could not be listed.
+fn with_earlier_dates(read: Option<Vec<Certificate>>, mut earlier: Vec<Certificate>) -> Vec<Certificate> {
+    earlier.retain(|known| known.validity.is_some());
+    if let Some(read) = &read {
+        let unreadable = read.iter().filter(|found| found.kind == KUBELET && found.validity.is_none());
+        let holders: BTreeSet<_> = unreadable.map(|found| &found.holder).collect();
+        earlier.retain(|known| holders.contains(&known.holder));
+    }
+    [read.unwrap_or_else(|| vec![unreadable_nodes()]), earlier].concat()
+}
+
+fn unreadable_nodes() -> Certificate {
+    Certificate { kind: KUBELET, holder: "the Nodes".to_owned(), validity: None }
 }
 
 fn secret_names(desired: &DesiredState) -> Vec<(Kind, String)> {
@@ -291,5 +331,34 @@ mod tests {
             assert!(report(&found, warning).is_none(), "{days}");
             assert!(report(&found, warning + SignedDuration::from_secs(1)).is_some(), "{days}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn keeps_the_dates_that_were_read_before_the_deadline() {
+        let now = Timestamp::UNIX_EPOCH + DAY;
+        let certificate = &pki::generate_ca("a", pki::EncryptionAlgorithm::EcdsaP256, 9, now).unwrap().certificate;
+        let servers = ["slow", "down", "up"].map(|node| Server::component("pod", node, 1));
+        let ask = |server: Server| async move {
+            match server.node.as_str() {
+                "slow" => future::pending().await,
+                "down" => None,
+                _ => Some(certificate.clone()),
+            }
+        };
+        let found = read_serving(&servers, ask, certificate, Instant::now() + TIMEOUT).await;
+        assert_eq!(exported("certificate_expiry", &found), now + DAY * 9);
+        assert_eq!(exported("certificate_warning", &found), Timestamp::UNIX_EPOCH);
+        let lines = "* Kubelet of Node down cannot be read\n* Kubelet of Node slow cannot be read";
+        assert_eq!(report(&found, now).unwrap().message, lines);
+    }
+
+    #[test]
+    fn keeps_earlier_dates_only_of_unreadable_kubelets() {
+        let earlier = [lasting(KUBELET, "deleted", 1), lasting(KUBELET, "renewed", 2), lasting(KUBELET, "down", 3)];
+        let first_date = |read| exported("certificate_expiry", &with_earlier_dates(read, earlier.to_vec()));
+        let mut read = Certificate::all_in(KUBELET, "down", "");
+        read.push(lasting(KUBELET, "renewed", 365));
+        assert_eq!(first_date(Some(read)), Timestamp::UNIX_EPOCH + DAY * 3);
+        assert_eq!(first_date(None), Timestamp::UNIX_EPOCH + DAY);
     }
 }

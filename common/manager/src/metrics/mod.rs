@@ -210,7 +210,7 @@ impl Metrics {
         );
         registry.register(
             "certificate_expiry_timestamp_seconds",
-            "Unix time at which the first certificate of a kind expires, or 0 if it cannot be read",
+            "Unix time at which the first certificate of a kind expires, or 0 if none can be read",
             self.expiries.clone(),
         );
         registry.register(
@@ -296,7 +296,7 @@ impl Metrics {
             self.expiry_warnings.remove(&labels);
             return;
         };
-        let end = validities.iter().map(|validity| validity.map_or(0, |(_, end)| end.as_second())).min();
+        let end = validities.iter().flatten().map(|(_, end)| end.as_second()).min();
         self.expiries.get_or_create(&labels).set(end.unwrap_or(0));
         self.expiry_warnings.get_or_create(&labels).set(warning);
     }
