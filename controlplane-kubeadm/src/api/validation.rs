@@ -53,6 +53,29 @@ pub fn validate(spec: &KubeadmControlPlaneSpec, gates: FeatureGates) -> Vec<Viol
     found
 }
 
+/// Feature gates of kubeadm, with the first minor version of Kubernetes that does not have them.
+const REMOVED_GATES: [(&str, u64); 5] = [
+    ("EtcdLearnerMode", 33),
+    ("WaitForAllControlPlaneComponents", 35),
+    ("ControlPlaneKubeletLocalMode", 36),
+    ("NodeLocalCRISocket", 37),
+    ("PublicKeysECDSA", 37),
+];
+
+/// Returns a warning for each feature gate that kubeadm has removed. They are not violations, because `kubeadm join`
+/// ignores them.
+pub fn warnings(spec: &KubeadmControlPlaneSpec) -> Vec<String> {
+    let Ok(version) = spec.version.parse::<Version>() else { return Vec::new() };
+    let cluster = spec.kubeadm_config_spec.as_ref().and_then(|config| config.cluster_configuration.as_ref());
+    let is_set = |gate: &str| cluster.is_some_and(|cluster| cluster.feature_gates.contains_key(gate));
+    let field = "spec.kubeadmConfigSpec.clusterConfiguration.featureGates";
+    REMOVED_GATES
+        .iter()
+        .filter(|(gate, minor)| version.is_at_least(1, *minor) && is_set(gate))
+        .map(|(gate, minor)| format!("{field}: remove {gate}, with which `kubeadm init` fails from 1.{minor} on"))
+        .collect()
+}
+
 /// Returns all violations in the spec of a control plane template. Fields that the Cluster's topology sets are
 /// validated in the control plane.
 pub fn validate_template(spec: &KubeadmControlPlaneTemplateSpec, gates: FeatureGates) -> Vec<Violation> {

@@ -156,7 +156,7 @@ pub struct ClusterConfiguration {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 512))]
     pub image_repository: String,
-    /// Feature gates of kubeadm by name, for example `NodeLocalCRISocket: true`. `false` disables a feature.
+    /// Feature gates of kubeadm by name, for example `RootlessControlPlane: true`. `false` disables a feature.
     /// Feature gates of Kubernetes itself are set with the flag `feature-gates` of each component.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub feature_gates: BTreeMap<String, bool>,

@@ -219,3 +219,17 @@ fn refuses_changes_of_a_template(#[case] old: Value, #[case] new: Value, #[case]
     relabelled["spec"]["template"]["metadata"]["labels"]["a"] = json!("c");
     assert_eq!(validate_template_update(&template(old), &relabelled), []);
 }
+
+#[rstest]
+#[case("v1.36.8", "NodeLocalCRISocket", false)]
+#[case("v1.37.0-1", "NodeLocalCRISocket", true)]
+#[case("v1.37.0", "PublicKeysECDSA", true)]
+#[case("v1.37.0", "RootlessControlPlane", false)]
+#[case("v1.36.0", "ControlPlaneKubeletLocalMode", true)]
+fn warns_of_feature_gates_that_kubeadm_has_removed(#[case] version: &str, #[case] gate: &str, #[case] warns: bool) {
+    let object =
+        with(control_plane(), "/spec/kubeadmConfigSpec/clusterConfiguration/featureGates", json!({gate: false}));
+    let spec = serde_json::from_value(with(object, "/spec/version", json!(version))["spec"].take()).unwrap();
+    assert_eq!(warnings(&spec).concat().contains(gate), warns);
+    assert!(validate(&spec, GATES).is_empty());
+}
