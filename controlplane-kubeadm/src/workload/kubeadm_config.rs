@@ -8,7 +8,7 @@ use k8s_openapi::api::{
 };
 use kube::{
     Api,
-    api::{ObjectMeta, Patch, PatchParams, PostParams},
+    api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams},
 };
 use kubeadm::{
     api::spec::{ClusterConfiguration, ImageMeta, InitConfiguration},
@@ -21,6 +21,8 @@ use super::{Error, KUBE_SYSTEM};
 
 const NAME: &str = "kubeadm-config";
 const KEY: &str = "ClusterConfiguration";
+/// The group of `admin.conf`, and the name of its role binding.
+const ADMINS: &str = "kubeadm:cluster-admins";
 
 /// Desired content of the configuration.
 #[derive(Clone, Debug)]
@@ -139,18 +141,21 @@ async fn edit(client: &WorkloadClient, change: impl Fn(&str) -> Result<Option<St
 }
 
 /// Creates the role bindings that kubeadm introduced in 1.29 and 1.37 and that newer Machines rely on. Existing ones
-/// are not changed.
+/// are not changed. A user may replace that of the administrators, but `kubeadm join` fails if their group has none.
 pub async fn ensure_rbac(client: &WorkloadClient, version: &Version) -> Result<(), Error> {
     if version.is_at_least(1, 38) {
         return Ok(());
     }
     let bindings: Api<ClusterRoleBinding> = Api::all(client.client().clone());
     let desired = [
-        ("kubeadm:cluster-admins", "cluster-admin", "Group", "kubeadm:cluster-admins"),
+        (ADMINS, "cluster-admin", "Group", ADMINS),
         ("kubeadm:apiserver-kubelet-client", "system:kubelet-api-admin", "User", "kube-apiserver-kubelet-client"),
     ];
     for (name, role, kind, subject) in desired {
         if bindings.get_opt(name).await?.is_some() {
+            continue;
+        }
+        if name == ADMINS && bindings.list(&ListParams::default()).await?.iter().any(binds_admins) {
             continue;
         }
         let group = "rbac.authorization.k8s.io".to_owned();
@@ -171,6 +176,10 @@ pub async fn ensure_rbac(client: &WorkloadClient, version: &Version) -> Result<(
         }
     }
     Ok(())
+}
+
+fn binds_admins(binding: &ClusterRoleBinding) -> bool {
+    binding.subjects.iter().flatten().any(|subject| subject.kind == "Group" && subject.name == ADMINS)
 }
 
 #[cfg(test)]
@@ -223,5 +232,16 @@ mod tests {
         );
         let error = update_cluster_configuration("- a", &target(&version, "v1.34.5", &cluster)).unwrap_err();
         assert!(error.to_string().contains("kubeadm-config"));
+    }
+
+    #[test]
+    fn recognizes_a_replacement_for_the_binding_of_administrators() {
+        let binding = |kind: &str, name: &str| ClusterRoleBinding {
+            subjects: Some(vec![Subject { kind: kind.to_owned(), name: name.to_owned(), ..Subject::default() }]),
+            ..ClusterRoleBinding::default()
+        };
+        assert!(binds_admins(&binding("Group", ADMINS)));
+        assert!(!binds_admins(&binding("User", ADMINS)));
+        assert!(!binds_admins(&binding("Group", "system:masters")));
     }
 }
