@@ -4,6 +4,7 @@
 pub mod compatibility;
 pub mod credentials;
 pub mod error;
+mod object_kind;
 
 /// Generated code of the package `dcs.machine.v1`.
 #[allow(missing_docs, clippy::all, clippy::pedantic, unused_qualifications)]

@@ -1,6 +1,6 @@
 //! Selection of a datastore for each disk.
 
-use dcs_proto::v1::{DatastoreReference, Provisioning, Reason, Unresolved};
+use dcs_proto::v1::{DatastoreReference, ObjectKind, Provisioning, Reason, Unresolved};
 
 use super::placement::{Found, missing};
 use crate::{datastore_ranking::DatastoreRanking, vrm::wire};
@@ -83,12 +83,12 @@ fn find_best<'a>(
 ) -> Result<&'a wire::Datastore, Unresolved> {
     let needed = gib(wanted.needed_gib);
     let (kind, name) = match (wanted.urn.as_str(), wanted.name.as_str()) {
-        ("", "") => ("datastore cluster", &wanted.cluster_name),
-        ("", _) => ("datastore", &wanted.name),
-        _ => ("datastore", &wanted.urn),
+        ("", "") => (ObjectKind::DatastoreCluster, &wanted.cluster_name),
+        ("", _) => (ObjectKind::Datastore, &wanted.name),
+        _ => (ObjectKind::Datastore, &wanted.urn),
     };
     let fits = |store: &&wire::Datastore| match kind {
-        "datastore cluster" => store.datastore_cluster_name.as_ref() == Some(name),
+        ObjectKind::DatastoreCluster => store.datastore_cluster_name.as_ref() == Some(name),
         _ => store.name == *name || store.urn == *name,
     };
     let all: Vec<_> = known.iter().filter(fits).collect();

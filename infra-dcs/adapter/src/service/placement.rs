@@ -5,7 +5,7 @@ use dcs_proto::{
     error::Reason,
     v1::{
         Capability, ComputeCluster, GetSiteRequest, ListComputeClustersRequest, ListComputeClustersResponse,
-        NetworkReference, Placement, ResolvePlacementRequest, Site, Template, Unresolved,
+        NetworkReference, ObjectKind, Placement, ResolvePlacementRequest, Site, Template, Unresolved,
     },
 };
 
@@ -101,7 +101,7 @@ async fn resolve_names(session: &Session, request: ResolvePlacementRequest) -> R
             let primary = vm.vm_config.nics.iter().flatten().min_by_key(|nic| nic.sequence_num);
             home_port_group = primary.and_then(|nic| nic.port_group_urn.clone());
             if let Err(problem) = templates::check_drive(&session.vrm.get_stable(&path_of(&vm.urn)?, &[]).await?) {
-                placement.unresolved.push(missing("VM template", &vm.name, Reason::Unsupported, problem));
+                placement.unresolved.push(missing(ObjectKind::VmTemplate, &vm.name, Reason::Unsupported, problem));
             }
             placement.template = Some(describe(vm));
         }
@@ -116,7 +116,7 @@ async fn resolve_names(session: &Session, request: ResolvePlacementRequest) -> R
                 .vrm
                 .get_stable(&format!("{}/clusters", session.site_path), &[("name", &reference.name)])
                 .await?;
-            let found = exactly("compute cluster", &reference.name, listed.clusters);
+            let found = exactly(ObjectKind::ComputeCluster, &reference.name, listed.clusters);
             take(found, &mut placement.unresolved)
         }
     };
@@ -136,7 +136,7 @@ async fn resolve_names(session: &Session, request: ResolvePlacementRequest) -> R
                 "port group {name} is not available in the target compute cluster; add the hosts of the compute \
                  cluster to the distributed switch, or select another port group"
             );
-            found = Err(missing("port group", name, Reason::NotFound, message));
+            found = Err(missing(ObjectKind::PortGroup, name, Reason::NotFound, message));
         }
         let urn = take(found, &mut placement.unresolved);
         placement.port_group_urns.push(urn);
@@ -155,12 +155,18 @@ fn take(found: Found, unresolved: &mut Vec<Unresolved>) -> String {
     })
 }
 
-pub(super) fn missing(kind: &str, name: &str, reason: Reason, message: impl Into<String>) -> Unresolved {
-    Unresolved { kind: kind.to_owned(), name: name.to_owned(), reason: reason.into(), message: message.into() }
+pub(super) fn missing(kind: ObjectKind, name: &str, reason: Reason, message: impl Into<String>) -> Unresolved {
+    Unresolved {
+        kind: kind.to_string(),
+        object_kind: kind.into(),
+        name: name.to_owned(),
+        reason: reason.into(),
+        message: message.into(),
+    }
 }
 
 /// Returns the URN of the only item with exactly this name.
-fn exactly(kind: &str, name: &str, found: Vec<wire::NamedObject>) -> Found {
+fn exactly(kind: ObjectKind, name: &str, found: Vec<wire::NamedObject>) -> Found {
     let mut fitting = found.into_iter().filter(|item| item.name == name);
     match (fitting.next(), fitting.next()) {
         (Some(one), None) => Ok(one.urn),
@@ -173,7 +179,7 @@ fn exactly(kind: &str, name: &str, found: Vec<wire::NamedObject>) -> Found {
 }
 
 async fn template_of(session: &Session, name: &str, urn: &str) -> Result<Result<wire::Vm, Unresolved>, MachineError> {
-    let kind = "VM template";
+    let kind = ObjectKind::VmTemplate;
     let urn = if urn.is_empty() {
         let path = format!("{}/vms", session.site_path);
         let found: Vec<wire::NamedObject> =
@@ -226,7 +232,7 @@ async fn folder(session: &Session, name: &str) -> Result<Found, MachineError> {
         let path = format!("{}/folder", session.site_path);
         let query = [("parentObjUrn", parent.as_str()), ("type", "1")];
         let found: Vec<wire::NamedObject> = session.vrm.list_stable(&path, &query, "folders").await?;
-        match exactly("folder", part, found) {
+        match exactly(ObjectKind::Folder, part, found) {
             Ok(urn) => parent = urn,
             Err(unresolved) if part == name => return Ok(Err(unresolved)),
             Err(unresolved) => {
@@ -251,7 +257,9 @@ async fn port_group(
     }
     if port_group_name.is_empty() {
         let message = "a NIC names no port group, and the VM template has none; set portGroupName";
-        return Ok(of_template.map(str::to_owned).ok_or_else(|| missing("port group", "", Reason::NotFound, message)));
+        return Ok(of_template
+            .map(str::to_owned)
+            .ok_or_else(|| missing(ObjectKind::PortGroup, "", Reason::NotFound, message)));
     }
     let path = format!("{}/dvswitchs", session.site_path);
     let switches = if switch_name.is_empty() {
@@ -259,7 +267,7 @@ async fn port_group(
         listed.dv_switchs.into_iter().map(|switch| switch.urn).collect()
     } else {
         let listed: wire::UnpagedLists = session.vrm.get_stable(&path, &[("name", switch_name)]).await?;
-        match exactly("switch", switch_name, listed.dv_switchs) {
+        match exactly(ObjectKind::Switch, switch_name, listed.dv_switchs) {
             Ok(urn) => vec![urn],
             Err(unresolved) => return Ok(Err(unresolved)),
         }
@@ -269,7 +277,7 @@ async fn port_group(
         let path = format!("{}/portgroups", path_of(&switch)?);
         groups.append(&mut session.vrm.list_stable(&path, &[("portGroupName", port_group_name)], "portGroups").await?);
     }
-    Ok(exactly("port group", port_group_name, groups).map_err(|unresolved| {
+    Ok(exactly(ObjectKind::PortGroup, port_group_name, groups).map_err(|unresolved| {
         let cure = match unresolved.reason() {
             Reason::Ambiguous => "; set dvSwitchName".to_owned(),
             _ if !switch_name.is_empty() => format!(" on switch {switch_name}; correct portGroupName or dvSwitchName"),
@@ -306,8 +314,8 @@ mod tests {
             ..wire::NamedObject::default()
         };
         let found = vec![item("1", "Node"), item("2", "node"), item("3", "node-2")];
-        assert_eq!(exactly("VM template", "node", found).unwrap(), "2");
-        let twice = exactly("VM template", "n", vec![item("1", "n"), item("2", "n")]).unwrap_err();
+        assert_eq!(exactly(ObjectKind::VmTemplate, "node", found).unwrap(), "2");
+        let twice = exactly(ObjectKind::VmTemplate, "n", vec![item("1", "n"), item("2", "n")]).unwrap_err();
         assert_eq!(twice.reason(), Reason::Ambiguous);
     }
 }

@@ -159,6 +159,7 @@ async fn reports_missing_and_ambiguous_names() {
         assert_eq!(unresolved.len(), 1, "{unresolved:?}");
         let found = &unresolved[0];
         assert_eq!((found.kind.as_str(), found.name.as_str(), found.reason()), (kind, name, reason));
+        assert_eq!(found.object_kind().to_string(), kind);
         assert!(found.message.contains(name), "{found:?}");
     }
 }

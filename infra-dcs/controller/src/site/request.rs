@@ -1,6 +1,6 @@
 //! Builds the requests that describe a machine to the site, and evaluates the responses.
 
-use dcs_proto::v1;
+use dcs_proto::v1::{self, ObjectKind};
 
 use crate::{
     api::{
@@ -172,17 +172,18 @@ pub fn to_placement(
             })
             .collect();
         let first = found.unresolved.first();
-        let reason = match first.map(|missing| (missing.kind.as_str(), missing.reason())) {
+        let reason = match first.map(|missing| (missing.effective_kind(), missing.reason())) {
             Some((_, v1::Reason::Ambiguous)) => "AmbiguousName",
             Some((_, v1::Reason::Capacity)) => "InsufficientCapacity",
-            Some(("datastore" | "datastore cluster", v1::Reason::Invalid)) => "DiskNotSupported",
-            Some(("VM template", v1::Reason::Unsupported)) => "VMTemplateWithoutCDROM",
-            Some(("VM template", _)) => "VMTemplateNotFound",
-            Some(("compute cluster", _)) => "ComputeClusterNotFound",
-            Some(("folder", _)) => "FolderNotFound",
-            Some(("switch", _)) => "SwitchNotFound",
-            Some(("port group", _)) => "PortGroupNotFound",
-            _ => "DatastoreNotFound",
+            Some((ObjectKind::Datastore | ObjectKind::DatastoreCluster, v1::Reason::Invalid)) => "DiskNotSupported",
+            Some((ObjectKind::VmTemplate, v1::Reason::Unsupported)) => "VMTemplateWithoutCDROM",
+            Some((ObjectKind::VmTemplate, _)) => "VMTemplateNotFound",
+            Some((ObjectKind::ComputeCluster, _)) => "ComputeClusterNotFound",
+            Some((ObjectKind::Folder, _)) => "FolderNotFound",
+            Some((ObjectKind::Switch, _)) => "SwitchNotFound",
+            Some((ObjectKind::PortGroup, _)) => "PortGroupNotFound",
+            Some((ObjectKind::Datastore | ObjectKind::DatastoreCluster, _)) => "DatastoreNotFound",
+            Some((ObjectKind::Unspecified, _)) | None => "NotFound",
         };
         return Err((reason, missing.join("; ")));
     }

@@ -85,7 +85,7 @@ impl Site {
                 kind: kind.to_owned(),
                 name: name.clone(),
                 reason: reason.into(),
-                message: String::new(),
+                ..v1::Unresolved::default()
             })
         };
         references.chain(networks).chain(datastores).filter_map(check).collect()

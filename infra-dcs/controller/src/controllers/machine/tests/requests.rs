@@ -57,6 +57,18 @@ fn reports_objects_that_cannot_be_used(#[case] kind: &str, #[case] reason: Reaso
 }
 
 #[rstest]
+#[case::known(v1::ObjectKind::Folder.into(), "FolderNotFound")]
+#[case::of_a_newer_adapter(99, "NotFound")]
+#[case::unspecified(0, "NotFound")]
+fn chooses_the_reason_by_the_object_kind(#[case] object_kind: i32, #[case] expected: &str) {
+    let unresolved = vec![v1::Unresolved { kind: "other words".into(), object_kind, ..Default::default() }];
+    let found = v1::Placement { unresolved, ..Default::default() };
+    let (reason, _) = request::to_placement(&Fixture::new().machine.spec, None, &found).unwrap_err();
+    assert_eq!(reason, expected);
+}
+
+/// An adapter of release 0.1.0 reports the kind only in words.
+#[rstest]
 #[case("VM template", "VMTemplateNotFound")]
 #[case("port group", "PortGroupNotFound")]
 #[case("switch", "SwitchNotFound")]
