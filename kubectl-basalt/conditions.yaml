@@ -6,7 +6,7 @@
 #             `others` if another object has the cause, `nothing` if a message makes the difference
 #   cause     what is wrong, or what is in progress
 #   cure      what to do, if a person has to act
-#   messages  entries for messages that contain a text
+#   messages  entries for messages that contain a text: a constant of `cluster_api::messages`, or one of core Cluster API
 #   minutes   time for which the state is normal: 0 by default; for `time` 60, counted from the last change
 
 "*":
@@ -926,20 +926,8 @@ Cluster:
     ObjectDeleted: *object-missing
   ControlPlaneAvailable:
     Available: The control plane can be used.
-    "*":
-      waits: others
-      cause: The control plane object reports this reason.
-      messages:
-        members are lost: &lost-quorum
-          waits: user
-          cause: etcd has lost its quorum, because too few control plane VMs run.
-          cure: >-
-            Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER --repair`, or with `--snapshot
-            latest` if none is left. Do not delete Machines.
-    NotAvailable:
-      waits: others
-      cause: The control plane object is not available.
-      messages: {members are lost: *lost-quorum}
+    "*": {waits: others, cause: The control plane object reports this reason.}
+    NotAvailable: {waits: others, cause: The control plane object is not available.}
     ObjectDoesNotExist: *object-missing
     ObjectDeleted: *object-missing
   ControlPlaneInitialized:
@@ -953,7 +941,6 @@ Cluster:
       cause: Core Cluster API cannot reach the API server of the workload cluster.
       cure: Check the control plane VMs, the load balancer, and the route to the endpoint.
       messages:
-        members are lost: *lost-quorum
         not established yet: {waits: time, cause: Core Cluster API is connecting to the new workload cluster.}
   WorkersAvailable:
     Available: The workers can be used.

@@ -320,8 +320,17 @@ impl Explainer<'_> {
         }
         let states: Vec<_> = lost.iter().map(|(name, state)| format!("the VM of Machine {name} {state}")).collect();
         let message = format!("{} of {} members are lost: {}", lost.len(), members.len(), states.join(", "));
-        let finding = self.finding(view.object, &Condition { message: &message, ..probe }, None);
-        Some(Finding { machines: lost.into_iter().map(|(name, _)| name).collect(), ..finding })
+        let cure = "Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER --repair`, or with \
+                    `--snapshot latest` if none is left. Do not delete Machines.";
+        Some(Finding {
+            message,
+            cause: "etcd has lost its quorum, because too few control plane VMs run.".to_owned(),
+            cure: Some(cure.to_owned()),
+            waits_for: Actor::User,
+            machines: lost.into_iter().map(|(name, _)| name).collect(),
+            state: State::Blocked,
+            ..self.finding(view.object, &probe, None)
+        })
     }
 
     /// Reports an object that was deleted although its Cluster was not.

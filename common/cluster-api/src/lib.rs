@@ -5,6 +5,7 @@ pub mod conditions;
 pub mod crd;
 pub mod ipam;
 pub mod labels;
+pub mod messages;
 pub mod owner;
 pub mod paused;
 pub mod runtime;

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use cluster_api::messages;
 use kubectl_basalt::registry::{Meaning, Registry};
 
 /// Sources that set conditions, and the kinds that have them.
@@ -204,4 +205,37 @@ fn finds_names_outside_of_comments_and_tests() {
         "#[cfg(test)]\nmod tests {\n\"InTest\""
     );
     assert_eq!(names(source), BTreeSet::from(["PoolNotFound"]));
+}
+
+#[test]
+fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
+    let shared = [
+        messages::HAS_SERVED,
+        messages::LEARNER_TO_VOTER,
+        messages::LOCAL_ETCD,
+        messages::NODE_HAS_KUBELET,
+        messages::NOT_A_NODE,
+        messages::NOT_CHECKED,
+        messages::TEMPLATE_MISSING,
+        messages::WITHOUT_MACHINE,
+        messages::WOULD_BE_BLOCKED,
+    ];
+    let of_core = [
+        "Waiting for Cluster",
+        "Waiting for a Node with",
+        "deletionTimestamp set, but still not removed from the Node",
+        "do not exist",
+        "not established yet",
+        "preflight check failed",
+        "version skew policy",
+        "violate the pod's disruption budget",
+    ];
+    let registry = Registry::load().unwrap();
+    let mut used = BTreeSet::new();
+    for (.., meaning) in registry.entries() {
+        if let Meaning::Problem(problem) = meaning {
+            used.extend(problem.messages.keys().map(String::as_str));
+        }
+    }
+    assert_eq!(used, shared.into_iter().chain(of_core).collect());
 }

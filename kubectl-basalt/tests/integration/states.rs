@@ -250,6 +250,7 @@ fn reports_deleted_objects_that_a_cluster_needs() {
 #[test]
 fn names_a_lost_quorum_and_its_vms() {
     lose_quorum("RemoteConnectionProbe", "ProbeFailed");
+    lose_quorum("RemoteConnectionProbe", "NewReason");
     lose_quorum("ControlPlaneAvailable", "InspectionFailed");
     lose_quorum("ControlPlaneAvailable", "NotAvailable");
 }

@@ -1,6 +1,6 @@
 //! Checks etcd's rules for the step from the release of its members to that of new Machines.
 
-use cluster_api::version::Version;
+use cluster_api::{messages::LOCAL_ETCD, version::Version};
 
 use super::super::{
     desired_state::DesiredState,
@@ -30,7 +30,7 @@ const REQUIREMENTS: [Requirement; 2] = [
     Requirement { target: (3, 7), oldest: (3, 6, 11), recommended: "3.6.11", is_enforced: false },
 ];
 
-const LOCAL: &str = "spec.kubeadmConfigSpec.clusterConfiguration.etcd.local";
+const CONFIG: &str = "spec.kubeadmConfigSpec";
 
 /// Returns the etcd that new Machines run: the one that kubeadm installs, unless the spec sets another release.
 pub fn etcd_target(desired: &DesiredState) -> EtcdTarget {
@@ -51,15 +51,15 @@ pub fn etcd_target(desired: &DesiredState) -> EtcdTarget {
 pub fn etcd_upgrade_refusal(facts: &Facts) -> Option<String> {
     if let Some(flag) = facts.etcd_target.removed_flag.as_ref().filter(|_| facts.managed_etcd()) {
         return Some(format!(
-            "etcd 3.7 and later do not start with the flag {flag}: replace it in {LOCAL}.extraArgs with its stable name or \
-             a feature gate"
+            "etcd 3.7 and later do not start with the flag {flag}: replace it in {CONFIG}.{LOCAL_ETCD}.extraArgs with \
+             its stable name or a feature gate"
         ));
     }
     let (target, release, oldest) = pending_upgrade(facts)?;
     if target > (release.0, release.1 + 1) {
         return Some(format!(
-            "etcd {} on Node {} cannot skip a minor release to {}.{}: set {LOCAL}.imageTag to the latest {}.{} release, and \
-             remove it after that rollout",
+            "etcd {} on Node {} cannot skip a minor release to {}.{}: set {CONFIG}.{LOCAL_ETCD}.imageTag to the \
+             latest {}.{} release, and remove it after that rollout",
             oldest.version,
             oldest.name,
             target.0,
@@ -82,8 +82,8 @@ fn unmet_requirement(facts: &Facts, is_enforced: bool) -> Option<String> {
         |rule: &&Requirement| rule.target == target && release < rule.oldest && rule.is_enforced == is_enforced;
     let recommended = REQUIREMENTS.iter().find(is_unmet)?.recommended;
     Some(format!(
-        "etcd {} on Node {} cannot be upgraded safely to etcd {}.{}: set {LOCAL}.imageTag to release {recommended} or a later \
-         {}.{} release, and remove it after that rollout",
+        "etcd {} on Node {} cannot be upgraded safely to etcd {}.{}: set {CONFIG}.{LOCAL_ETCD}.imageTag to release \
+         {recommended} or a later {}.{} release, and remove it after that rollout",
         oldest.version, oldest.name, target.0, target.1, release.0, release.1
     ))
 }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::conditions::{ConditionUpdate, Status};
+use cluster_api::{
+    conditions::{ConditionUpdate, Status},
+    messages::{LEARNER_TO_VOTER, WITHOUT_MACHINE},
+};
 use etcd::EtcdMember;
 use jiff::{SignedDuration, Timestamp};
 
@@ -50,7 +53,7 @@ fn member_condition(machine: &CheckedMachine, workload: &WorkloadState) -> Condi
     match view.member(node) {
         None => not_healthy(&format!("Etcd doesn't have an etcd member for Node {node}")),
         Some(member) if member.learner => {
-            not_healthy("Waiting for the etcd member to be promoted from learner to voter")
+            not_healthy(&format!("Waiting for the etcd member to be promoted {LEARNER_TO_VOTER}"))
         }
         Some(member) if !member.alarms.is_empty() => {
             let alarms: Vec<_> = member.alarms.iter().map(|alarm| alarm.as_str()).collect();
@@ -66,9 +69,9 @@ fn owner<'a>(machines: &'a [CheckedMachine], member: &EtcdMember) -> Option<&'a 
 
 fn orphaned_member_error(member: &EtcdMember) -> String {
     if member.name.is_empty() {
-        format!("Etcd member {:x} (not started yet) does not have a corresponding Machine", member.id)
+        format!("Etcd member {:x} (not started yet) {WITHOUT_MACHINE}", member.id)
     } else {
-        format!("Etcd member {} does not have a corresponding Machine", member.name)
+        format!("Etcd member {} {WITHOUT_MACHINE}", member.name)
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_api::conditions::{ConditionUpdate, Status};
+use cluster_api::{
+    conditions::{ConditionUpdate, Status},
+    messages::WITHOUT_MACHINE,
+};
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
 use kube::ResourceExt;
 
@@ -105,9 +108,7 @@ fn nodes_without_machine(machines: &[CheckedMachine], workload: &WorkloadState) 
     let unknown_nodes = nodes
         .values()
         .filter(|node| node.labels().contains_key(NODE_ROLE) && !owned.contains(node.name_any().as_str()));
-    unknown_nodes
-        .map(|node| format!("Control plane Node {} does not have a corresponding Machine", node.name_any()))
-        .collect()
+    unknown_nodes.map(|node| format!("Control plane Node {} {WITHOUT_MACHINE}", node.name_any())).collect()
 }
 
 fn is_unreachable(node: &Node) -> bool {

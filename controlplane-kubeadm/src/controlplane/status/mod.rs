@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use cluster_api::{
     conditions::{ConditionUpdate, Status},
+    messages::{NODE_HAS_KUBELET, WOULD_BE_BLOCKED},
     version::Version,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -156,7 +157,7 @@ fn scaling_up(inputs: &StatusInputs<'_>) -> ConditionUpdate {
     let missing = inputs.missing_template.as_ref().map(|missing| format!("* {missing}"));
     if present >= desired {
         let message = match (&missing, inputs.deletion.is_some()) {
-            (Some(missing), false) => format!("Scaling up would be blocked because:\n{missing}"),
+            (Some(missing), false) => format!("Scaling up {WOULD_BE_BLOCKED} because:\n{missing}"),
             _ => String::new(),
         };
         return ConditionUpdate::new(condition::SCALING_UP, false, "NotScalingUp", message);
@@ -286,7 +287,7 @@ pub fn up_to_date(outdated: &[String], version: &str, kubelet: Option<&str>) -> 
     }
     match kubelet {
         Some(kubelet) if !kubelet.is_empty() && kubelet != version => {
-            let message = format!("* Node has kubelet {kubelet}, {version} required");
+            let message = format!("* {NODE_HAS_KUBELET} {kubelet}, {version} required");
             ConditionUpdate::new(machine::UP_TO_DATE, false, "Updating", message)
         }
         _ => ConditionUpdate::new_true(machine::UP_TO_DATE, "UpToDate"),

@@ -1,0 +1,23 @@
+//! Fragments of the control plane provider's condition messages, by which `kubectl basalt why` distinguishes causes
+//! for which Cluster API defines a single reason.
+//!
+//! Provider and plugin can be of different releases, so the texts must not change.
+
+/// `ScalingUp`: all Machines of a cluster that had data are deleted.
+pub const HAS_SERVED: &str = "has served";
+/// `ScalingUp`: a Machine has failed to join.
+pub const NOT_A_NODE: &str = "did not become a Node";
+/// `ScalingUp`: the infrastructure template is missing. Core Cluster API writes the same for workers.
+pub const TEMPLATE_MISSING: &str = "does not exist";
+/// `ScalingUp`: a template is missing while no Machine is needed. Core Cluster API writes the same for workers.
+pub const WOULD_BE_BLOCKED: &str = "would be blocked";
+/// `CertificatesAvailable`: the control plane is new.
+pub const NOT_CHECKED: &str = "not been checked yet";
+/// `EtcdClusterHealthy` and `ControlPlaneComponentsHealthy`: a member or a Node belongs to no Machine.
+pub const WITHOUT_MACHINE: &str = "does not have a corresponding Machine";
+/// `RollingOut`: the settings of etcd must be changed before an upgrade.
+pub const LOCAL_ETCD: &str = "clusterConfiguration.etcd.local";
+/// `EtcdMemberHealthy` of a Machine: its member waits for its promotion.
+pub const LEARNER_TO_VOTER: &str = "from learner to voter";
+/// `UpToDate` of a Machine: its Node reports another version.
+pub const NODE_HAS_KUBELET: &str = "Node has kubelet";
