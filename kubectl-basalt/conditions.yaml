@@ -7,6 +7,7 @@
 #   cause     what is wrong, or what is in progress
 #   cure      what to do, if a person has to act
 #   messages  entries for messages that contain a text: a constant of `cluster_api::messages`, or one of core Cluster API
+#   first     the cause stops a control plane, and is named before what its Machines and the workers report
 #   minutes   time for which the state is normal: 0 by default; for `time` 60, counted from the last change
 
 "*":
@@ -64,12 +65,18 @@
           waits: user
           cause: A control plane Machine did not become a Node.
           cure: Correct the spec, or delete the Machine to recreate it.
+        no successor could start: &no-successor
+          first: true
+          waits: user
+          cause: A control plane Machine is not replaced, because its successor could not start.
+          cure: Do what the message describes.
         has served:
+          first: true
           waits: user
           cause: All control plane Machines are deleted, and the data of etcd with them.
           cure: >-
             If you restore the management cluster, restore the Machines too. Otherwise run `kubectl basalt restore CLUSTER
-            --snapshot latest`, or create the Cluster again.
+            --snapshot latest`, or create the Cluster again. If it is new, remove the annotation that the message names.
         version skew policy:
           waits: user
           cause: The versions of the workers and of the control plane are too far apart.
@@ -85,7 +92,11 @@
     InternalError: *log
   ScalingDown:
     NotScalingDown: No Machine has to be removed.
-    ScalingDown: {waits: time, minutes: 10, cause: Machines are being removed.}
+    ScalingDown:
+      waits: time
+      minutes: 10
+      cause: Machines are being removed.
+      messages: {no successor could start: *no-successor}
     ScalingDownUnknown: *log
     WaitingForReplicasSet:
       waits: user
@@ -623,6 +634,7 @@ KubeadmControlPlane:
   CertificatesAvailable:
     Available: The certificates of the cluster exist.
     NotAvailable:
+      first: true
       waits: user
       cause: Secrets with certificates of the cluster do not exist.
       cure: Restore the Secrets that the message names from a backup.
@@ -665,8 +677,13 @@ KubeadmControlPlane:
     Expiring: {waits: user, cause: 'A certificate expires soon, or cannot be read.', cure: Do what the message describes.}
   Rotating: &rotating
     InProgress: {waits: time, cause: Credentials are being rotated.}
-    Blocked: {waits: user, cause: A rotation of credentials cannot continue., cure: Do what the message describes.}
+    Blocked:
+      first: true
+      waits: user
+      cause: A rotation of credentials cannot continue.
+      cure: Do what the message describes.
     CredentialsWrong:
+      first: true
       waits: user
       cause: A new control plane machine would get wrong credentials, so none is created.
       cure: Do what the message describes.
@@ -676,13 +693,18 @@ KubeadmControlPlane:
       cure: Do what the message describes, and continue with `kubectl basalt rotate`.
   Restoring:
     InProgress: {waits: time, minutes: 20, cause: An EtcdRestore runs.}
-    Blocked: {waits: user, cause: An EtcdRestore cannot continue., cure: 'Do what the message describes, or delete it.'}
+    Blocked:
+      first: true
+      waits: user
+      cause: An EtcdRestore cannot continue.
+      cure: Do what the message describes, or delete it.
   ScalingUp: *scaling-up
   RollingOut:
     NotRollingOut: All Machines have the desired spec.
     RollingOut:
       <<: *rollout
       messages:
+        no successor could start: *no-successor
         clusterConfiguration.etcd.local:
           waits: user
           cause: etcd must be upgraded before Kubernetes.
@@ -799,7 +821,10 @@ Machine:
   OwnerRemediated:
     WaitingForRemediation: {waits: time, cause: The unhealthy Machine is going to be replaced.}
     MachineDeleting: {waits: time, cause: The unhealthy Machine is being deleted.}
-    RemediationDeferred: {waits: others, cause: The unhealthy Machine is replaced later. The message gives the reason.}
+    RemediationDeferred:
+      waits: others
+      cause: The unhealthy Machine is replaced later. The message gives the reason.
+      messages: {no successor could start: *no-successor}
     CannotBeRemediated:
       waits: user
       cause: The unhealthy Machine is not replaced, because that could lose the cluster.

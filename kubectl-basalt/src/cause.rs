@@ -100,6 +100,17 @@ pub enum State {
     Blocked,
 }
 
+/// Order of the causes of a cluster whose control plane reports why it cannot continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// A site that cannot be used, or a lost quorum.
+    Prerequisite,
+    /// An entry of the registry with `first`.
+    ControlPlane,
+    /// Any other cause, which may be a consequence.
+    Other,
+}
+
 /// A condition that is not as desired, and what it means.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -133,6 +144,8 @@ pub struct Finding {
     pub machines: BTreeSet<String>,
     #[serde(skip)]
     state: State,
+    #[serde(skip)]
+    rank: Rank,
 }
 
 /// Result for a cluster.
@@ -140,7 +153,7 @@ pub struct Finding {
 pub struct Explanation {
     /// State of the cluster.
     pub state: State,
-    /// Causes, the one that holds up most first.
+    /// Causes: those that stop the control plane first, then the one that holds up most.
     pub blockers: Vec<Finding>,
     /// Steps in progress.
     pub steps: Vec<Finding>,
@@ -182,6 +195,9 @@ impl Explainer<'_> {
             found.into_iter().partition(|finding| finding.state == State::Blocked);
         // The sort is stable, so prerequisites remain first among causes that hold up the same number of Machines.
         blockers.sort_by_key(|blocker| std::cmp::Reverse(blocker.machines.len()));
+        if blockers.iter().any(|blocker| blocker.rank == Rank::ControlPlane) {
+            blockers.sort_by_key(|blocker| blocker.rank);
+        }
         let steps: Vec<_> = others.into_iter().filter(|finding| finding.state == State::Moving).collect();
         let mut explanation = Explanation { state: State::Done, blockers, steps };
         explanation.settle();
@@ -208,6 +224,9 @@ impl Explainer<'_> {
         if !of_site.is_empty() {
             // The placement of VMs cannot be checked while the site cannot be used.
             found.retain(|finding| !finding.is_about_placement());
+            for finding in &mut found {
+                finding.rank = Rank::Prerequisite;
+            }
         }
         let is_deleting = deleted(view.object).is_some();
         let needed = view.infrastructure.iter().chain(&view.pools).filter(|_| !is_deleting);
@@ -262,6 +281,11 @@ impl Explainer<'_> {
             .chain(rotating.as_ref().and_then(|(_, it)| it.since))
             .max();
         found.extend(rotating.map(|(object, rotating)| self.finding(object, &rotating, changed)));
+        if let Some(group) = view.groups.iter().find(|group| group.is_control_plane && !is_deleting) {
+            let causes = self.control_plane_causes(group);
+            found.retain(|finding| !causes.iter().any(|cause| cause.explains(finding, group)));
+            found.extend(causes);
+        }
         found.extend(self.check(view.object, last_change(view.object)).into_iter().filter(is_relevant));
         if !found.iter().any(|finding| finding.state == State::Blocked) {
             let probe = condition(view.object, "RemoteConnectionProbe").filter(|_| view.is_initialized());
@@ -278,13 +302,35 @@ impl Explainer<'_> {
         found
     }
 
+    /// Returns the causes that stop a control plane, each once, whatever else it and its Machines report.
+    fn control_plane_causes(&self, group: &Group<'_>) -> Vec<Finding> {
+        // The conditions of a paused control plane may be outdated.
+        let Some(owner) = group.owner.filter(|owner| !is_true(owner, "Paused")) else { return Vec::new() };
+        let rotating = condition(owner, "Rotating").map(|rotating| self.finding(owner, &rotating, None));
+        let of_machines = group.machines.iter().flat_map(|machine| {
+            let findings = self.check(machine.object, None).into_iter();
+            findings.map(|finding| Finding { machines: [machine.object.name_any()].into(), ..finding })
+        });
+        let all = rotating.into_iter().chain(self.check(owner, None)).chain(of_machines);
+        let mut causes: Vec<Finding> = Vec::new();
+        for finding in all.filter(|finding| finding.rank == Rank::ControlPlane) {
+            match causes.iter_mut().find(|known| known.cause == finding.cause) {
+                Some(known) => known.machines.extend(finding.machines),
+                None => causes.push(finding),
+            }
+        }
+        causes
+    }
+
     /// Reports a restore that runs, and what holds up its new Machine. All else is expected to fail until it ends.
     fn restore(&self, view: &ClusterView<'_>) -> Option<Vec<Finding>> {
         let group = view.groups.iter().find(|group| group.is_control_plane)?;
         let restoring = self.finding(group.owner?, &condition(group.owner?, "Restoring")?, group.last_change());
         let is_new = |it: &&MachineView<'_>| it.object.annotations().contains_key(SKIP_REMEDIATION);
         let new = group.machines.iter().filter(is_new).filter_map(|machine| self.machine(machine));
-        Some(new.filter(|finding| finding.state == State::Blocked).chain([restoring]).collect())
+        let causes = self.control_plane_causes(group).into_iter();
+        let certificates = causes.filter(|cause| cause.condition == "CertificatesAvailable");
+        Some(new.filter(|finding| finding.state == State::Blocked).chain([restoring]).chain(certificates).collect())
     }
 
     /// Reports a cluster that does not answer because half of its etcd members or more have no running VM. The cure for
@@ -329,6 +375,7 @@ impl Explainer<'_> {
             waits_for: Actor::User,
             machines: lost.into_iter().map(|(name, _)| name).collect(),
             state: State::Blocked,
+            rank: Rank::Prerequisite,
             ..self.finding(view.object, &probe, None)
         })
     }
@@ -419,7 +466,8 @@ impl Explainer<'_> {
                 return Finding { cause, state, ..finding };
             }
         };
-        let special = problem.messages.iter().find(|(text, _)| condition.message.contains(text.as_str()));
+        let matching = problem.messages.iter().filter(|(text, _)| condition.message.contains(text.as_str()));
+        let special = matching.min_by_key(|(_, problem)| !problem.first);
         let problem = special.map_or(problem, |(_, problem)| problem);
         let since = if problem.waits == Actor::Time { changed } else { condition.since };
         let age = since.map_or(SignedDuration::MAX, |since| self.now.duration_since(since));
@@ -430,6 +478,7 @@ impl Explainer<'_> {
         };
         Finding {
             state,
+            rank: if problem.first { Rank::ControlPlane } else { Rank::Other },
             waits_for: problem.waits,
             cause: problem.cause.clone(),
             cure: problem.cure.clone(),
@@ -483,7 +532,17 @@ impl Finding {
             holds_up: Vec::new(),
             machines: BTreeSet::new(),
             state: State::Done,
+            rank: Rank::Other,
         }
+    }
+
+    /// Returns whether another finding repeats this cause of a control plane, or is known to follow from it.
+    fn explains(&self, other: &Self, control_plane: &Group<'_>) -> bool {
+        let is_of_owner = control_plane.owner.is_some_and(|owner| ObjectReference::of(owner) == other.object);
+        let is_stopped_step = other.waits_for == Actor::Time && IN_PROGRESS.contains(&other.condition.as_str());
+        let lacks_machines = other.reason == "ConnectionDown" && control_plane.machines.is_empty();
+        let lacks_certificates = self.condition == "CertificatesAvailable" && other.condition == self.condition;
+        other.cause == self.cause || lacks_certificates || is_of_owner && (is_stopped_step || lacks_machines)
     }
 
     fn is_about_placement(&self) -> bool {
@@ -573,10 +632,11 @@ fn holds_up(view: &ClusterView<'_>, finding: &mut Finding) -> Vec<String> {
     };
     let of_control_plane = view.groups.iter().filter(|group| group.is_control_plane);
     let is_reachable = condition(view.object, "RemoteConnectionProbe").is_none_or(|probe| probe.status == "True");
-    let blocks_all = !(view.is_initialized() && is_reachable)
-        && of_control_plane
+    let stops_control_plane = finding.rank == Rank::ControlPlane
+        || of_control_plane
             .flat_map(|group| &group.machines)
             .any(|machine| finding.machines.contains(&machine.object.name_any()));
+    let blocks_all = stops_control_plane && !(view.is_initialized() && is_reachable);
     let mut held = Vec::new();
     let mut machines = BTreeSet::new();
     for group in &view.groups {

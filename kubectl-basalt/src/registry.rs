@@ -74,6 +74,9 @@ pub struct Problem {
     pub cause: String,
     /// What to do.
     pub cure: Option<String>,
+    /// Whether the cause stops a control plane, and is named before what its Machines and the workers report.
+    #[serde(default)]
+    pub first: bool,
     /// Minutes for which the state is normal.
     pub minutes: Option<i64>,
     /// Entries for messages that contain a text.

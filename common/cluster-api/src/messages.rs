@@ -21,3 +21,6 @@ pub const LOCAL_ETCD: &str = "clusterConfiguration.etcd.local";
 pub const LEARNER_TO_VOTER: &str = "from learner to voter";
 /// `UpToDate` of a Machine: its Node reports another version.
 pub const NODE_HAS_KUBELET: &str = "Node has kubelet";
+/// `RollingOut`, `ScalingUp`, `ScalingDown`, and `OwnerRemediated` of a Machine: a Machine is kept because its
+/// replacement would fail. Cause and cure follow.
+pub const NO_SUCCESSOR: &str = "no successor could start";

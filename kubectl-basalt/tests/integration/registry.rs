@@ -216,6 +216,7 @@ fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
         messages::NODE_HAS_KUBELET,
         messages::NOT_A_NODE,
         messages::NOT_CHECKED,
+        messages::NO_SUCCESSOR,
         messages::TEMPLATE_MISSING,
         messages::WITHOUT_MACHINE,
         messages::WOULD_BE_BLOCKED,

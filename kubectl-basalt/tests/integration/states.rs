@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_api::messages::{HAS_SERVED, NO_SUCCESSOR};
 use jiff::{SignedDuration, Timestamp};
 use kubectl_basalt::{
     cause,
@@ -301,4 +302,73 @@ fn shows_the_stage_of_a_rotation_and_who_must_act() {
         assert!(why.starts_with(state) && why.contains("Switch: this"), "{why}");
         assert!(described.contains("Rotation of credentials, Switch: this"), "{described}");
     }
+}
+
+const CONTROL_PLANE: &str = "KubeadmControlPlane/demo-kcp";
+
+fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
+    json!({"type": type_, "status": status, "reason": reason, "message": message})
+}
+
+fn blockers(state: &State) -> Vec<cause::Finding> {
+    state.explain(None).unwrap().clusters.remove(0).explanation.blockers
+}
+
+fn blocking_conditions(state: &State) -> Vec<String> {
+    blockers(state).into_iter().map(|blocker| blocker.condition).collect()
+}
+
+#[test]
+fn names_lost_data_instead_of_the_connection() {
+    let mut state = changed("two control plane VMs off, later", CONTROL_PLANE, |object| {
+        set_condition(object, condition("EtcdClusterHealthy", "Unknown", "ConnectionDown", ""));
+        set_condition(object, condition("ScalingUp", "True", "ScalingUp", HAS_SERVED));
+    });
+    state.objects.retain(|name, _| !name.contains("Machine/demo-kcp-"));
+    assert_eq!(blocking_conditions(&state), ["ScalingUp"]);
+    let text = text::why(&state.explain(None).unwrap(), state.now).unwrap();
+    assert!(text.contains("kubectl basalt restore") && text.contains("MachineDeployment/demo-md-0"), "{text}");
+}
+
+#[test]
+fn names_what_stops_the_control_plane_first() {
+    let no_successor = format!("* {NO_SUCCESSOR}: Secret demo-etcd does not exist");
+    let causes = [
+        (CONTROL_PLANE, condition("Rotating", "True", "Blocked", "")),
+        (CONTROL_PLANE, condition("Rotating", "True", "CredentialsWrong", "")),
+        (CONTROL_PLANE, condition("Restoring", "True", "Blocked", "")),
+        (CONTROL_PLANE, condition("CertificatesAvailable", "False", "NotAvailable", "")),
+        (CONTROL_PLANE, condition("RollingOut", "True", "RollingOut", &no_successor)),
+        (CONTROL_PLANE, condition("ScalingUp", "True", "ScalingUp", &no_successor)),
+        (CONTROL_PLANE, condition("ScalingDown", "True", "ScalingDown", &no_successor)),
+        ("Machine/demo-kcp-84l6s", condition("OwnerRemediated", "False", "RemediationDeferred", &no_successor)),
+    ];
+    for (name, cause) in causes {
+        let type_ = cause["type"].as_str().unwrap();
+        let mut state = changed("done", name, |object| set_condition(object, cause.clone()));
+        let machine = state.objects.get_mut("Machine/demo-kcp-84l6s").unwrap();
+        machine["metadata"]["annotations"][cluster_api::labels::SKIP_REMEDIATION] = json!("");
+        let infrastructure = state.objects.get_mut("DCSMachine/demo-kcp-84l6s").unwrap();
+        set_condition(infrastructure, condition("GuestBooted", "False", "NodeNotJoined", ""));
+        assert_eq!(blocking_conditions(&state), [type_, "GuestBooted"]);
+        assert_eq!(blockers(&state)[0].waits_for, Actor::User);
+
+        let state = changed("site unreachable", name, |object| set_condition(object, cause.clone()));
+        assert_eq!(blocking_conditions(&state), ["CredentialsValid", type_]);
+    }
+}
+
+#[test]
+fn omits_repetitions_and_consequences_of_what_stops_the_control_plane() {
+    let repeated = changed("done", CONTROL_PLANE, |object| {
+        set_condition(object, condition("RollingOut", "True", "RollingOut", NO_SUCCESSOR));
+        set_condition(object, condition("ScalingUp", "True", "ScalingUp", NO_SUCCESSOR));
+    });
+    assert_eq!(blocking_conditions(&repeated), ["RollingOut"]);
+    let mut stopped = changed("done", CONTROL_PLANE, |object| {
+        set_condition(object, condition("RollingOut", "True", "RollingOut", ""));
+        set_condition(object, condition("Rotating", "True", "CredentialsWrong", ""));
+    });
+    stopped.now += SignedDuration::from_hours(1);
+    assert_eq!(blocking_conditions(&stopped), ["Rotating"]);
 }
