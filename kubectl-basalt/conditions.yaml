@@ -727,6 +727,10 @@ EtcdBackup:
       waits: user
       cause: A file is missing, damaged, of another cluster or format, or needs another key.
       cure: Add the key that the message names, or choose another snapshot.
+    SnapshotDefective:
+      waits: user
+      cause: The newest snapshot cannot be restored whole.
+      cure: Do what the message describes, and run `kubectl basalt backup`.
     EncryptionKeyMissing:
       waits: user
       cause: A new machine could not decrypt the Secrets in the newest snapshot.

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::{
     objects::{Objects, items, text},
-    store::{Backend, Contents, Credentials, Key, Origin, Store, name_of, time_of},
+    store::{Backend, Contents, Credentials, Key, Origin, Store, key::EXPORTED, name_of, time_of},
     workload,
 };
 
@@ -40,6 +40,10 @@ pub struct Options {
     /// Continue although Machines and Nodes differ. The control plane provider removes etcd members without a Machine
     #[arg(long)]
     accept_differences: bool,
+    /// Continue although a cluster does not answer, so that its Machines cannot be compared with its Nodes. Use it only if
+    /// the control plane is lost too, and restore it afterwards
+    #[arg(long)]
+    control_plane_lost: bool,
     /// Directory of the store, if it is not a bucket: `spec.folder` on the volume of the add-on
     #[arg(long, value_name = "DIR", required_unless_present = "s3_bucket", conflicts_with = "s3_bucket")]
     folder: Option<PathBuf>,
@@ -106,19 +110,19 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
         let full =
             if wanted.contains('/') { wanted.clone() } else { format!("{}/{wanted}", namespace.unwrap_or("default")) };
         let is_meant = |store: &&Store| format!("{}/", path_of(&store.origin)).starts_with(&format!("{full}/"));
-        let store = match stores.iter().filter(is_meant).collect::<Vec<_>>().as_slice() {
-            [store] => *store,
-            [] => bail!("the store has no cluster {full}, but these:\n{}", listed(stores.iter()).await?),
-            several => {
-                bail!(
-                    "{full} has had several CAs, because it was rotated or created again; choose one:\n{}",
-                    listed(several.iter().copied()).await?
-                )
-            }
+        let meant: Vec<_> = stores.iter().filter(is_meant).collect();
+        let Some(first) = meant.first() else {
+            bail!("the store has no cluster {full}, but these:\n{}", listed(stores.iter()).await?)
         };
-        let contents = newest(store, options.at).await.with_context(|| full.clone())?;
+        let history = first.history().await?;
+        ensure!(
+            meant.iter().all(|store| history.iter().any(|related| related.origin == store.origin)),
+            "several clusters have had the name {full}; choose one:\n{}",
+            listed(meant.iter().copied()).await?
+        );
+        let contents = newest(&meant, options.at).await.with_context(|| full.clone())?;
         println!("{full}: {} objects of {}", contents.objects.len(), contents.time);
-        compare(&contents, options.accept_differences).await?;
+        compare(&contents, options).await?;
         exported.push(contents);
     }
     write(to, &for_move(exported, &key_file)).with_context(|| format!("cannot write to {}", to.display()))?;
@@ -144,30 +148,28 @@ async fn stores(root: &Backend, key: &Key) -> Result<Vec<Store>> {
     Ok(found)
 }
 
-/// Returns the times of all objects, and whether they belong to a snapshot.
-async fn times(store: &Store) -> Result<BTreeSet<(Timestamp, bool)>> {
-    let of_snapshots = store.list().await?.verified.into_iter().map(|time| (time, true));
-    Ok(store.list_objects().await?.into_iter().map(|time| (time, false)).chain(of_snapshots).collect())
-}
-
 async fn listed(stores: impl Iterator<Item = &Store>) -> Result<String> {
     let mut lines = Vec::new();
     for store in stores {
-        let newest = times(store).await?.last().map_or_else(|| "nothing".to_owned(), |(time, _)| name_of(*time));
+        let newest =
+            store.objects_files().await?.last().map_or_else(|| "nothing".to_owned(), |file| name_of(file.time));
         lines.push(format!("{}  last stored: {newest}", path_of(&store.origin)));
     }
     Ok(lines.join("\n"))
 }
 
-async fn newest(store: &Store, at: Option<Timestamp>) -> Result<Contents> {
-    let found = times(store).await?.into_iter().rfind(|(time, _)| at.is_none_or(|at| *time <= at));
-    let (time, is_snapshot) = found.context("the store has no objects of that time")?;
-    let contents = if is_snapshot { store.read_contents(time).await } else { store.read_objects(time).await };
-    contents.map_err(|problem| anyhow!("{problem}; --at selects earlier objects"))
+async fn newest(stores: &[&Store], at: Option<Timestamp>) -> Result<Contents> {
+    let mut files = BTreeMap::new();
+    for store in stores {
+        files.extend(store.objects_files().await?.into_iter().map(|file| (file, store)));
+    }
+    let found = files.into_iter().rfind(|(file, _)| at.is_none_or(|at| file.time <= at));
+    let (file, store) = found.context("the store has no objects of that time")?;
+    store.read_file(file).await.map_err(|problem| anyhow!("{problem}; --at selects earlier objects"))
 }
 
-/// Fails if the cluster answers, and has other Nodes than Machines.
-async fn compare(contents: &Contents, accepts_differences: bool) -> Result<()> {
+/// Fails if the cluster does not answer, or has other Nodes than Machines.
+async fn compare(contents: &Contents, options: &Options) -> Result<()> {
     let objects = Objects(&contents.objects);
     let kubeconfig = objects.secret(&format!("{}-kubeconfig", contents.origin.cluster), "value").unwrap_or_default();
     let nodes = async {
@@ -181,18 +183,20 @@ async fn compare(contents: &Contents, accepts_differences: bool) -> Result<()> {
     };
     let differences = match nodes.await {
         Ok(nodes) => differences(objects, &nodes),
-        Err(error) => {
-            println!(
-                "  Machines and Nodes were not compared. If the control plane is lost, restore it afterwards: {error}"
-            );
+        Err(error) if options.control_plane_lost => {
+            println!("  Machines and Nodes were not compared. Restore the control plane afterwards: {error}");
             return Ok(());
         }
+        Err(error) => bail!(
+            "Machines and Nodes cannot be compared, and outdated Machines would cost members of etcd; run this where the \
+             cluster answers, or use --control-plane-lost: {error}"
+        ),
     };
     for line in &differences {
         println!("  {line}");
     }
     ensure!(
-        differences.is_empty() || accepts_differences,
+        differences.is_empty() || options.accept_differences,
         "the cluster has changed since its objects were stored; delete the Nodes and VMs that have no Machine, or use \
          --accept-differences"
     );
@@ -221,7 +225,7 @@ fn for_move(mut exported: Vec<Contents>, key_file: &[u8]) -> BTreeMap<String, Va
     let key = |backup: &Value| {
         let (namespace, name) = (text(backup, "/metadata/namespace"), text(backup, "/spec/keySecretName"));
         let metadata = json!({"namespace": namespace, "name": name, "uid": format!("key-{namespace}-{name}")});
-        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"key": STANDARD.encode(key_file)}})
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {EXPORTED: STANDARD.encode(key_file)}})
     };
     objects.extend(Objects(&objects).of_kind("EtcdBackup").map(key).collect::<Vec<_>>());
     let name = |it: &Value| ["/kind", "/metadata/namespace", "/metadata/name"].map(|field| text(it, field)).join("_");
@@ -279,5 +283,16 @@ mod tests {
         let machine = |name: &str| object("Machine", name, &json!({"providerID": format!("dcs://{name}")}), &[]);
         let found = differences(Objects(&[machine("a"), machine("b")]), &["dcs://a".to_owned(), "dcs://c".to_owned()]);
         assert_eq!(found, ["The Node dcs://c has no Machine.", "Machine b has no Node."]);
+    }
+
+    #[tokio::test]
+    async fn exports_without_a_comparison_only_if_the_control_plane_is_declared_lost() {
+        let origin = Origin { namespace: "n".into(), cluster: "c".into(), authority: "a".into() };
+        let contents = Contents { origin, time: Timestamp::UNIX_EPOCH, database: None, objects: Vec::new() };
+        for (flag, succeeds) in [("--accept-differences", false), ("--control-plane-lost", true)] {
+            let arguments: crate::Args = clap::Parser::parse_from(["backup", "export", "--key=k", "--folder=f", flag]);
+            let Some(crate::Command::Export(options)) = arguments.command else { panic!() };
+            assert_eq!(compare(&contents, &options).await.is_ok(), succeeds);
+        }
     }
 }

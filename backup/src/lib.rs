@@ -10,15 +10,26 @@ pub mod manifests;
 pub mod metrics;
 mod objects;
 mod problem;
+mod programs;
 mod schedule;
 mod store;
 mod workload;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
 use manager::{Manager, ProviderIdentity, cli::ManagerArgs};
+
+pub use self::{
+    controllers::{Volume, register},
+    data::interface,
+    problem::{Problem, Reason, Result},
+    store::{Backend, Database, Store},
+};
+
+/// The names of all effects, one on each line.
+pub const EFFECTS: &str = include_str!("../effects.txt");
 
 /// Cluster API add-on for verified backups of etcd and of a cluster's objects
 #[derive(Parser)]
@@ -29,7 +40,7 @@ pub struct Args {
     #[command(flatten)]
     manager: ManagerArgs,
     /// Directory for the database that is being verified or restored. It needs three times the size of the largest
-    /// database, has plain data, and is emptied at each start
+    /// database, and the size of each one that is being restored. It has plain data
     #[arg(long, env = "SCRATCH_DIR", default_value = "/scratch", value_name = "DIR")]
     scratch_dir: PathBuf,
     /// Directory to which `spec.folder` of an `EtcdBackup` is relative. It must exist
@@ -45,7 +56,7 @@ enum Command {
     /// Write the objects of clusters from the store to a directory, for `clusterctl move --from-directory`
     ///
     /// Use it after the management cluster was lost, and make sure that the old one stays off. The command needs only the
-    /// store and the key. It compares the Machines of each cluster with its Nodes if the cluster answers. Without names
+    /// store and the key. It compares the Machines of each cluster with its Nodes, so the cluster must answer. Without names
     /// of clusters, it lists those in the store.
     #[command(after_help = "Example:\n  basalt-backup export --s3-endpoint s3.example.com --s3-bucket backups \
                             --key backup.key --to objects default/prod\n  clusterctl move --from-directory objects")]
@@ -68,9 +79,9 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         return export::run(options, args.manager.namespace.as_deref()).await;
     }
-    let scratch = data::Scratch::new(&args.scratch_dir, args.etcd_dir);
-    let scratch = scratch.with_context(|| format!("cannot use --scratch-dir {}", args.scratch_dir.display()))?;
+    let programs = programs::Programs::new(&args.scratch_dir, args.etcd_dir);
+    let programs = programs.with_context(|| format!("cannot use --scratch-dir {}", args.scratch_dir.display()))?;
     let mut manager = Manager::new(args.manager, IDENTITY).await?;
-    controllers::register(&mut manager, scratch, args.store_dir);
+    register(&mut manager, Arc::new(programs), Box::new(move |folder| Backend::folder(&args.store_dir, folder)));
     Ok(manager.run().await?)
 }

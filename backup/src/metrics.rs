@@ -26,10 +26,10 @@ impl<F: Fn() -> Vec<Arc<EtcdBackup>> + Send + Sync + 'static> Collector for Back
         for backup in (self.0)() {
             let (namespace, cluster) = (backup.namespace().unwrap_or_default(), backup.spec.cluster_name.clone());
             let labels = [("namespace", namespace), ("name", backup.name_any()), ("cluster", cluster)];
-            last.get_or_create(&labels).set(backup.snapshots().first().map_or(0, |it| it.time.0.as_second()));
+            last.get_or_create(&labels).set(backup.newest_whole().map_or(0, |it| it.time.0.as_second()));
             interval.get_or_create(&labels).set(backup.interval().as_secs() as i64);
         }
-        let help = "Unix time of the newest verified snapshot, or 0 if there is none.";
+        let help = "Unix time of the newest snapshot that can be restored whole, or 0 if there is none.";
         let name = "etcdbackup_last_snapshot_timestamp_seconds";
         last.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
         let help = "Desired time between snapshots.";

@@ -25,13 +25,17 @@ pub enum Reason {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
+    /// Reason of the condition.
     pub reason: Reason,
+    /// Its message.
     pub message: String,
 }
 
+/// The result of work of the add-on.
 pub type Result<T> = std::result::Result<T, Problem>;
 
 impl Reason {
+    /// Returns a problem with this reason.
     pub fn because(self, message: impl ToString) -> Problem {
         Problem { reason: self, message: message.to_string() }
     }

@@ -19,27 +19,32 @@ pub fn next_snapshot(name: &str, interval: Duration, newest: Option<Timestamp>, 
     requests.iter().copied().filter(|request| *request > newest).fold(scheduled, Timestamp::min)
 }
 
-/// The times of the snapshots in the store.
+/// The times of the snapshots of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stored {
-    /// Those with an index.
-    pub verified: BTreeSet<Timestamp>,
-    /// Those that have files but no index.
-    pub unverified: BTreeSet<Timestamp>,
+pub struct Inventory {
+    /// Those that can be restored whole.
+    pub whole: BTreeSet<Timestamp>,
+    /// Those that have all files, and a defect.
+    pub defective: BTreeSet<Timestamp>,
+    /// Those that lack a file.
+    pub incomplete: BTreeSet<Timestamp>,
 }
 
-/// Returns the snapshots to delete. The rules count snapshots and not their age, so nothing expires while no new one
-/// succeeds. Those from the future, after a wrong clock, neither count nor expire.
-pub fn expired(stored: &Stored, keep: Keep, protected: &[Timestamp], now: Timestamp) -> Vec<Timestamp> {
+/// Returns the snapshots to delete, oldest first. The rules count whole snapshots and not their age, so nothing expires while
+/// no new one succeeds. Those from the future, after a wrong clock, neither count nor expire.
+pub fn expired(stored: &Inventory, keep: Keep, protected: &[Timestamp], now: Timestamp) -> BTreeSet<Timestamp> {
     let (last, daily) = keep.counts();
-    let verified: Vec<_> = stored.verified.range(..=now).rev().copied().collect();
-    let mut of_days = verified.clone();
-    of_days.dedup_by_key(|time| Offset::UTC.to_datetime(*time).date());
-    of_days.truncate(daily);
-    let old = verified.iter().skip(last).filter(|time| !of_days.contains(time));
+    let day = |time: &Timestamp| Offset::UTC.to_datetime(*time).date();
+    let is_replaced = |time: &&Timestamp| {
+        let mut newer: Vec<_> = stored.whole.range(..=now).filter(|other| other > time).map(day).collect();
+        let count = newer.len();
+        newer.dedup();
+        count >= last && (newer.len() >= daily || newer.contains(&day(time)))
+    };
+    let old = stored.whole.union(&stored.defective).filter(is_replaced);
     // A snapshot that could not be verified may still be the best one that a person has.
-    let last_resort = stored.unverified.last().filter(|time| Some(*time) > verified.first());
-    let abandoned = stored.unverified.range(..now - ABANDONED).filter(|time| Some(*time) != last_resort);
+    let last_resort = stored.incomplete.last().filter(|time| Some(*time) > stored.whole.range(..=now).next_back());
+    let abandoned = stored.incomplete.range(..now - ABANDONED).filter(|time| Some(*time) != last_resort);
     old.chain(abandoned).filter(|time| !protected.contains(time)).copied().collect()
 }
 
@@ -55,7 +60,7 @@ mod tests {
 
     fn deleted(verified: &[i64], unverified: &[i64], (last, daily): (i32, i32), protected: &[i64]) -> Vec<i64> {
         let times = |hours: &[i64]| hours.iter().copied().map(at).collect::<BTreeSet<_>>();
-        let stored = Stored { verified: times(verified), unverified: times(unverified) };
+        let stored = Inventory { whole: times(verified), incomplete: times(unverified), ..Inventory::default() };
         let (keep, protected) = (Keep { last: Some(last), daily: Some(daily) }, Vec::from_iter(times(protected)));
         expired(&stored, keep, &protected, at(1000)).iter().map(|time| time.duration_since(at(0)).as_hours()).collect()
     }
@@ -63,9 +68,9 @@ mod tests {
     #[test]
     fn keeps_the_newest_snapshots_and_one_of_each_day() {
         let hours = [1, 5, 25, 30, 73, 74, 75];
-        assert_eq!(deleted(&hours, &[], (2, 0), &[]), [73, 30, 25, 5, 1]);
-        assert_eq!(deleted(&hours, &[], (2, 2), &[]), [73, 25, 5, 1]);
-        assert_eq!(deleted(&hours, &[], (1, 14), &[25]), [74, 73, 1]);
+        assert_eq!(deleted(&hours, &[], (2, 0), &[]), [1, 5, 25, 30, 73]);
+        assert_eq!(deleted(&hours, &[], (2, 2), &[]), [1, 5, 25, 73]);
+        assert_eq!(deleted(&hours, &[], (1, 14), &[25]), [1, 73, 74]);
         assert_eq!(deleted(&[1], &[], (0, 0), &[]), [0; 0]);
         assert_eq!(deleted(&[1, 2, 2000], &[], (1, 0), &[]), [1]);
     }
@@ -95,5 +100,12 @@ mod tests {
             assert_eq!(next_snapshot(&name, 4 * HOUR, Some(first + HOUR), &[]), first + 4 * HOUR);
         }
         assert!(by_minute.iter().all(|count| *count <= 10), "{by_minute:?}");
+    }
+
+    #[test]
+    fn a_defective_snapshot_makes_no_other_expire() {
+        let keep = Keep { last: Some(1), daily: Some(0) };
+        let stored = Inventory { whole: [at(2)].into(), defective: [1, 3, 4].map(at).into(), ..Inventory::default() };
+        assert_eq!(expired(&stored, keep, &[], at(1000)), [at(1)].into());
     }
 }

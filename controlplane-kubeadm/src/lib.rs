@@ -4,7 +4,9 @@
 
 pub mod api;
 pub mod controlplane;
+mod credentials;
 mod external_objects;
+mod replacement;
 pub mod rotation;
 mod webhooks;
 pub mod workload;
@@ -96,6 +98,11 @@ pub fn register(
     rotation::register(manager, &caches, pods, settings.etcd);
     let webhooks = webhooks::routes(manager, caches.control_planes, caches.clusters);
     manager.webhooks(webhooks);
+}
+
+/// Returns the names of all effects of this provider.
+pub fn effects() -> Vec<&'static str> {
+    [controlplane::EFFECTS, controlplane::restore::EFFECTS, rotation::EFFECTS, replacement::EFFECTS].concat()
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use manager::{
         replacement::{self, Managed},
     },
 };
+use operations::record::{PROGRESS, SOURCE};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -55,6 +56,10 @@ pub fn routes(
                 Managed { records: &[NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED], fields: &[] },
             );
             defaulting::default(object);
+            Ok(())
+        })
+        .mutate("/mutate-operations-cluster-x-k8s-io-v1alpha1-etcdrestore", |object, request| {
+            replacement::keep(object, request, Managed { records: &[PROGRESS, SOURCE], fields: &[] });
             Ok(())
         })
         .validate("/validate-controlplane-cluster-x-k8s-io-v1beta2-kubeadmcontrolplane", move |request| {
@@ -142,7 +147,7 @@ fn validate(request: &Request, gates: FeatureGates) -> Result<Vec<String>, Vec<F
         validation::retain_new(&mut found, &before.unwrap_or_default(), &request.old, &request.object);
         found.extend(validation::validate_update(&request.old, &request.object));
     }
-    to_response(found)
+    to_response(found).map(|_| validation::warnings(&spec))
 }
 
 fn validate_template(request: &Request, gates: FeatureGates) -> Result<Vec<String>, Vec<FieldError>> {

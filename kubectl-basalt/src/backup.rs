@@ -73,12 +73,18 @@ pub async fn request(target: &Target, cluster: &str) -> Result<u8> {
         tokio::time::sleep(POLL).await;
         let backup = api.get(&name).await?;
         if let Some(snapshot) = backup.snapshots().first().filter(|newest| newest.time.0 >= time) {
+            if let Some(defect) = snapshot.known_defect() {
+                println!("Snapshot {} cannot be restored whole, because {}.", snapshot.name, defect.description());
+                return Ok(1);
+            }
             println!("Snapshot {} is stored and verified: {}.", snapshot.name, recovery::size(snapshot.size));
             return Ok(0);
         }
         let ready = backup.conditions().iter().find(|it| it.type_ == "Ready" && it.observed_generation >= generation);
-        // This reason is about an earlier snapshot.
-        if let Some(failed) = ready.filter(|it| it.status == "False" && it.reason != "EncryptionKeyMissing") {
+        // These reasons are about an earlier snapshot.
+        if let Some(failed) = ready.filter(|it| {
+            it.status == "False" && !["EncryptionKeyMissing", "SnapshotDefective"].contains(&it.reason.as_str())
+        }) {
             println!("{}\nThe add-on tries again.", failed.message);
             return Ok(1);
         }

@@ -6,6 +6,7 @@
 mod adapter;
 mod arguments;
 mod backup;
+mod own_cluster;
 mod read;
 mod restore;
 mod rights;

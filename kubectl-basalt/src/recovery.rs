@@ -23,7 +23,7 @@ pub fn size(bytes: i64) -> String {
 
 /// Returns what is wrong with a backup.
 pub fn problems(backup: &EtcdBackup, now: Timestamp) -> Vec<String> {
-    let mut found: Vec<_> = match backup.snapshots().first() {
+    let mut found: Vec<_> = match backup.newest_whole() {
         _ if backup.conditions().is_empty() => {
             vec!["no controller reports on it: install the add-on backup".to_owned()]
         }
@@ -49,7 +49,14 @@ pub fn snapshots(backup: &EtcdBackup, now: Timestamp) -> String {
     };
     row(["SNAPSHOT", "AGE", "SIZE", "VERSION", "SECRETS"]);
     for it in backup.snapshots() {
-        row([&it.name, &age(it.time.0, now), &size(it.size), &it.version, &format!("{:?}", it.secrets)]);
+        let defect = it.known_defect().map(|defect| format!("  NOT RESTORABLE: {}", defect.description()));
+        row([
+            &it.name,
+            &age(it.time.0, now),
+            &size(it.size),
+            &it.version,
+            &format!("{:?}{}", it.secrets, defect.unwrap_or_default()),
+        ]);
     }
     text.extend(problems(backup, now).iter().map(|problem| format!("  PROBLEM  {problem}\n")));
     text
@@ -64,7 +71,7 @@ pub fn plan(spec: &EtcdRestoreSpec, plan: &Plan, now: Timestamp) -> String {
         lines.push(match (plan.safety_snapshot, spec.skip_safety_snapshot) {
             (true, None | Some(false)) => "SAVED     the current data, in another snapshot".to_owned(),
             (true, Some(true)) => "NOT SAVED the current data, as you asked".to_owned(),
-            (false, _) => "NOT SAVED the current data, because the cluster does not answer".to_owned(),
+            (false, _) => "NOT SAVED the current data, because etcd has no quorum or does not answer".to_owned(),
         });
         lines.push("CREATED   one control plane Machine, before any is deleted; the others follow".to_owned());
     } else {
@@ -79,6 +86,7 @@ pub fn plan(spec: &EtcdRestoreSpec, plan: &Plan, now: Timestamp) -> String {
     lines.extend(
         plan.replace_workers.iter().map(|name| format!("REPLACED  worker {name}, which joined after the snapshot")),
     );
+    lines.extend(plan.warnings.iter().map(|warning| format!("WARNING   {}", warning.message)));
     lines.join("\n  ")
 }
 
@@ -89,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_old_snapshots_although_the_conditions_are_true() {
+    fn reports_old_and_unreadable_snapshots_although_the_conditions_are_true() {
         let snapshot = json!({
             "name": "20270131T030000Z", "time": "2027-01-31T03:00:00Z", "revision": 1, "size": 5_600_000,
             "version": "v1.36.8", "secrets": "Readable",
@@ -97,7 +105,7 @@ mod tests {
         let ready = json!({
             "type": "Ready", "status": "True", "reason": "Ready", "message": "", "lastTransitionTime": "2027-01-31T03:00:00Z",
         });
-        let backup: EtcdBackup = serde_json::from_value(json!({
+        let mut backup: EtcdBackup = serde_json::from_value(json!({
             "metadata": {"namespace": "n"}, "spec": {"clusterName": "c", "keySecretName": "k"},
             "status": {"snapshots": [snapshot], "conditions": [ready]},
         }))
@@ -105,5 +113,9 @@ mod tests {
         assert_eq!(problems(&backup, "2027-01-31T11:00:00Z".parse().unwrap()), [""; 0]);
         let text = snapshots(&backup, "2027-01-31T12:00:00Z".parse().unwrap());
         assert!(text.contains("5.3 MiB") && text.contains("PROBLEM  the newest snapshot is 9h"), "{text}");
+
+        backup.status.as_mut().unwrap().snapshots[0].secrets = operations::backup::SecretsCheck::Unreadable;
+        let text = snapshots(&backup, "2027-01-31T04:00:00Z".parse().unwrap());
+        assert!(text.contains("NOT RESTORABLE") && text.contains("there is no verified snapshot"), "{text}");
     }
 }

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::{
     arguments::Restore,
     backup::{self, POLL},
+    own_cluster,
     read::Target,
     terminal::{Lines, confirms},
 };
@@ -40,24 +41,44 @@ pub async fn run(target: &Target, options: &Restore) -> Result<u8> {
     };
     // An unconfirmed plan would be kept up to date forever. The precondition protects one that has just started.
     match session.api.get_opt(&session.name).await? {
-        Some(restore) if restore.progress().is_none() => {
+        Some(restore) if restore.progress().is_none() && !restore.is_running() => {
             let preconditions = kube::api::Preconditions { uid: None, resource_version: restore.resource_version() };
             session.api.delete(&session.name, &DeleteParams::default().preconditions(preconditions)).await?;
             println!("Nothing was changed.");
         }
         Some(restore) if restore.is_running() => {
-            println!("The restore continues. To stop it: kubectl delete etcdrestore {}", session.name);
+            println!("The restore continues. {}", how_to_stop(&session.name, restore.phase()));
         }
         _ => {}
     }
     code
 }
 
+fn how_to_stop(name: &str, phase: Phase) -> String {
+    if phase <= Phase::Preparing {
+        return format!("To stop it before it reaches the phase Fencing: kubectl delete etcdrestore {name}");
+    }
+    format!(
+        "Do not delete EtcdRestore {name}, which could leave the cluster without a control plane. Run this command again to follow it."
+    )
+}
+
 async fn create(api: &Api<EtcdRestore>, target: &Target, options: &Restore) -> Result<String> {
+    // The provider refuses this too, but not in all its releases. The command does not need the right to list Machines.
+    let machines = own_cluster::machines(target, &options.cluster).await.unwrap_or_default();
+    ensure!(
+        options.snapshot.is_none() || !own_cluster::has_any(target, &machines).await?,
+        "cluster {} manages itself, and would be deleted together with its restore; move it to another management cluster first",
+        options.cluster
+    );
     let snapshot = match options.snapshot.as_deref() {
         Some("latest") => {
             let backup = backup::of_cluster(target, &options.cluster).await?;
-            Some(backup.snapshots().first().context("there is no snapshot; see `kubectl basalt backups`")?.name.clone())
+            let whole = backup.newest_whole().context("there is no whole snapshot; see `kubectl basalt backups`")?;
+            if backup.snapshots().first() != Some(whole) {
+                println!("Newer snapshots than {} have defects; see `kubectl basalt backups`.", whole.name);
+            }
+            Some(whole.name.clone())
         }
         other => other.map(str::to_owned),
     };
@@ -119,12 +140,16 @@ impl Session<'_> {
             match (phase, status.plan) {
                 (Phase::Completed, _) => {
                     self.lines.show("Completed  The cluster serves again, and its control plane scales up.".to_owned());
+                    if !ready.message.is_empty() {
+                        println!("{}.", ready.message);
+                    }
                     return Ok(0);
                 }
                 (Phase::Planning, Some(plan)) if self.confirmed.as_ref() != Some(&plan.id) => {
                     println!("\n{}", recovery::plan(&restore.spec, &plan, Timestamp::now()));
-                    if let Some((_, advice)) = ready.message.split_once(". ") {
-                        println!("{advice}.");
+                    // Earlier providers have their warning about a repair only in this message.
+                    if plan.warnings.is_empty() && plan.survivor.is_none() && !plan.safety_snapshot {
+                        println!("The provider reports: {}.", ready.message);
                     }
                     if self.options.dry_run || !(self.options.yes || confirms(&self.options.cluster).await?) {
                         return Ok(u8::from(!self.options.dry_run));
@@ -141,5 +166,16 @@ impl Session<'_> {
                 _ => self.lines.show(format!("{:<10} {}", format!("{phase:?}"), ready.message)),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advises_a_deletion_only_while_the_old_control_plane_remains() {
+        assert!(how_to_stop("r", Phase::Preparing).contains("kubectl delete"));
+        assert!(!how_to_stop("r", Phase::Fencing).contains("kubectl delete"));
     }
 }

@@ -1,12 +1,15 @@
 //! The command `rotate`: prints the plan, changes the `CredentialRotation` of a cluster, and shows its progress.
 
-use std::fmt::Write;
+use std::{
+    fmt::Write,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster_api::{labels::CLUSTER_NAME, v1beta2::Machine};
+use cluster_api::v1beta2::Machine;
 use kube::{
     Api, ResourceExt,
-    api::{DeleteParams, ListParams, PostParams},
+    api::{DeleteParams, PostParams},
 };
 use operations::{
     CredentialRotation,
@@ -16,19 +19,34 @@ use operations::{
 use crate::{
     arguments::Rotate,
     backup::POLL,
+    own_cluster,
     read::Target,
     terminal::{Lines, confirms},
 };
 
+/// Time in which the provider looks at an obstacle again.
+const RECHECK: Duration = Duration::from_secs(25);
+/// Time after which the command gives up if it cannot read the rotation.
+const UNREADABLE: Duration = Duration::from_secs(300);
+
 pub async fn run(target: &Target, options: &Rotate) -> Result<u8> {
     let (name, client, namespace) = (&options.cluster, &target.client, &target.namespace);
-    let of_cluster = ListParams::default().labels(&format!("{CLUSTER_NAME}={name}"));
-    let machines = Api::<Machine>::namespaced(client.clone(), namespace).list(&of_cluster).await?.items;
+    let machines = own_cluster::machines(target, name).await?;
     ensure!(!machines.is_empty(), "namespace {namespace} has no Machines of a Cluster {name}");
     let api = Api::<CredentialRotation>::namespaced(client.clone(), namespace);
     let before = api.get_opt(name).await.context("cannot read the CredentialRotation")?;
-    let (spec, first) = wanted(before.as_ref(), options)?;
-    if before.as_ref().is_none_or(|before| before.spec != spec) || options.dry_run {
+    let (mut spec, first) = wanted(before.as_ref(), options)?;
+    if let Some(stage) = last_stage_with_same_login(&spec, first)
+        && own_cluster::has_any(target, &machines).await?
+    {
+        println!(
+            "Cluster {name} manages itself, and your login may fail after {stage:?}, so this command stops there. Then save \
+             a new one with `clusterctl get kubeconfig {name}`, and continue with that."
+        );
+        spec.target = stage;
+    }
+    let is_changed = before.as_ref().is_none_or(|before| before.spec != spec);
+    if is_changed || options.dry_run {
         let control_plane = machines.iter().filter(|machine| machine.is_control_plane()).count();
         print!("{}", plan(&spec, first, control_plane, machines.len() - control_plane)?);
         if options.dry_run || !(options.yes || confirms(name).await?) {
@@ -37,15 +55,27 @@ pub async fn run(target: &Target, options: &Rotate) -> Result<u8> {
         }
         write(&api, name, &spec).await?;
     }
+    let starts = before.as_ref().and_then(CredentialRotation::running_stage).is_none();
+    let rotate = async {
+        let (stopped, has_run) = follow(&api, name, is_changed).await?;
+        let current = if starts && !has_run { own_cluster::machines(target, name).await? } else { return Ok(stopped) };
+        let Some(used) = used_serial(&stopped, &machines, &current) else { return Ok(stopped) };
+        spec.serial = used + 1;
+        write(&api, name, &spec).await?;
+        anyhow::Ok(follow(&api, name, true).await?.0)
+    };
     let stopped = tokio::select! {
-        stopped = follow(&api, name) => stopped?,
+        stopped = rotate => stopped?,
         _ = tokio::signal::ctrl_c() => {
             println!("The rotation continues. To return to the old credentials: kubectl basalt rotate {name} --abort");
             return Ok(2);
         }
     };
-    let (is_ready, status) =
-        (stopped.ready().is_some_and(|it| it.status == "True"), stopped.status.unwrap_or_default());
+    println!("{}", result(&stopped));
+    let is_ready = stopped
+        .ready()
+        .is_some_and(|ready| ready.status == "True" && (ready.reason != reason::ABORTED || spec.abort == Some(true)));
+    let status = stopped.status.unwrap_or_default();
     if is_ready {
         status.evidence.iter().for_each(|line| println!("  {line}"));
     } else if status.serial < Some(spec.serial) {
@@ -57,6 +87,29 @@ pub async fn run(target: &Target, options: &Rotate) -> Result<u8> {
         println!("Nothing was changed.");
     }
     Ok(u8::from(!is_ready))
+}
+
+/// Returns the stage after which a client of the cluster needs a new login, if the rotation would pass it.
+fn last_stage_with_same_login(spec: &CredentialRotationSpec, first: Stage) -> Option<Stage> {
+    let logins = [
+        (Credential::ClusterCA, Stage::Trust),
+        (Credential::ClusterCA, Stage::Switch),
+        (Credential::ServiceAccountKey, Stage::Switch),
+    ];
+    let ending = logins
+        .into_iter()
+        .find(|(credential, stage)| spec.credentials.contains(credential) && (first..spec.target).contains(stage));
+    ending.map(|(_, stage)| stage)
+}
+
+/// Returns the serial of an earlier rotation that the provider answers with, because its object was deleted and only its
+/// record remains. A new one would have replaced every control plane Machine.
+fn used_serial(rotation: &CredentialRotation, before: &[Machine], after: &[Machine]) -> Option<i64> {
+    let remains = |old: &Machine| {
+        old.is_control_plane() && after.iter().any(|machine| machine.uid() == old.uid() && !machine.is_deleting())
+    };
+    let ended = rotation.status.as_ref().filter(|status| status.step == Some(Step::Done))?;
+    ended.serial.filter(|serial| *serial >= rotation.spec.serial && before.iter().any(remains))
 }
 
 async fn write(api: &Api<CredentialRotation>, name: &str, spec: &CredentialRotationSpec) -> Result<()> {
@@ -128,31 +181,58 @@ fn plan(spec: &CredentialRotationSpec, first: Stage, control_plane: usize, worke
     Ok(text)
 }
 
-/// Shows the progress until the rotation is at its target, or needs a person.
-async fn follow(api: &Api<CredentialRotation>, name: &str) -> Result<CredentialRotation> {
+/// Shows the progress until the rotation is at its target, or needs a person. Also returns whether it was seen running.
+/// `is_changed` is whether this command has written the spec, so that each answer to it is new.
+async fn follow(api: &Api<CredentialRotation>, name: &str, is_changed: bool) -> Result<(CredentialRotation, bool)> {
     let mut lines = Lines::new();
+    let started = Instant::now();
+    let mut last_read = started;
+    let mut has_run = false;
     loop {
         tokio::time::sleep(POLL).await;
         let rotation = match api.get_opt(name).await {
             Ok(found) => found.context("the CredentialRotation was deleted, which holds the rotation")?,
             Err(error) => {
+                ensure!(
+                    last_read.elapsed() < UNREADABLE,
+                    "cannot read the CredentialRotation, which continues: {error}"
+                );
                 lines.show(format!("cannot read the CredentialRotation: {error}"));
                 continue;
             }
         };
-        let Some(ready) = rotation.ready().filter(|it| it.observed_generation == rotation.metadata.generation) else {
-            lines.show("waiting for the control plane provider".to_owned());
-            continue;
-        };
-        lines.show(match ready.reason.as_str() {
-            reason::COMPLETED => format!("The old credentials of {} are refused.", rotation.name_any()),
-            reason::ABORTED => format!("{} has only its old credentials.", rotation.name_any()),
-            reason::TARGET_REACHED => ready.message.replace("set spec.target to", "run this command again for"),
-            _ => ready.message.clone(),
-        });
-        if ready.reason != reason::IN_PROGRESS {
-            return Ok(rotation);
+        last_read = Instant::now();
+        has_run |= rotation.running_stage().is_some();
+        match wait(&rotation, is_changed || started.elapsed() >= RECHECK) {
+            Some(line) => lines.show(line.to_owned()),
+            None => return Ok((rotation, has_run)),
         }
+    }
+}
+
+/// Returns what the command waits for. An obstacle that is not fresh may have been removed a moment ago.
+fn wait(rotation: &CredentialRotation, is_fresh: bool) -> Option<&str> {
+    match rotation.ready().filter(|ready| ready.observed_generation == rotation.metadata.generation) {
+        None => Some("waiting for the control plane provider"),
+        Some(ready) if ready.reason == reason::IN_PROGRESS => Some(&ready.message),
+        Some(ready) => {
+            (ready.status != "True" && !is_fresh).then_some("waiting for the provider to check its obstacle again")
+        }
+    }
+}
+
+fn result(rotation: &CredentialRotation) -> String {
+    let Some(ready) = rotation.ready() else { return String::new() };
+    match (ready.reason.as_str(), rotation.running_stage()) {
+        (reason::COMPLETED, _) => format!("The old credentials of {} are refused.", rotation.name_any()),
+        (reason::ABORTED, _) => format!("{} has only its old credentials.", rotation.name_any()),
+        (reason::TARGET_REACHED, Some(stage)) => {
+            let duties: String =
+                stage.duties(&rotation.spec.credentials).iter().map(|duty| format!("{duty}; ")).collect();
+            let next = stage.next().unwrap_or(stage);
+            format!("{stage:?}: The stage is complete. To continue, {duties}run this command again for {next:?}")
+        }
+        _ => ready.message.clone(),
     }
 }
 
@@ -189,5 +269,39 @@ mod tests {
         }
         assert!(spec_for("--abort", Some(("Drop", "Done"))).is_err());
         assert!(spec_for("--credentials all", Some(("Trust", "Wait"))).is_err());
+    }
+
+    fn ended(status: &str, reason: &str) -> CredentialRotation {
+        let ready = json!({"type": "Ready", "status": status, "reason": reason, "message": "", "lastTransitionTime": "2027-01-31T03:00:00Z"});
+        let spec = json!({"serial": 1, "credentials": ["ClusterCA"], "target": "Drop"});
+        let status = json!({"serial": 3, "stage": "Drop", "step": "Done", "conditions": [ready]});
+        serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status})).unwrap()
+    }
+
+    #[test]
+    fn takes_no_earlier_rotation_for_its_own() {
+        let mut machines = [Machine::new("m", Default::default())];
+        machines[0].labels_mut().insert(cluster_api::labels::CONTROL_PLANE.to_owned(), String::new());
+        for answer in [ended("True", reason::COMPLETED), ended("False", reason::BLOCKED)] {
+            assert_eq!(used_serial(&answer, &machines, &machines), Some(3));
+            assert_eq!(used_serial(&answer, &machines, &[]), None);
+        }
+    }
+
+    #[test]
+    fn repeats_only_a_fresh_refusal() {
+        assert!(wait(&ended("False", reason::BLOCKED), false).is_some());
+        assert!(wait(&ended("False", reason::BLOCKED), true).is_none());
+    }
+
+    #[test]
+    fn stops_where_the_user_of_the_own_cluster_needs_a_new_login() {
+        let mut spec = ended("True", reason::COMPLETED).spec;
+        assert_eq!(
+            Stage::ALL.map(|first| last_stage_with_same_login(&spec, first)),
+            [Some(Stage::Trust), Some(Stage::Switch), None]
+        );
+        spec.credentials = [Credential::EtcdCA].into();
+        assert_eq!(last_stage_with_same_login(&spec, Stage::Trust), None);
     }
 }

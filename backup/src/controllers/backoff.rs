@@ -8,7 +8,6 @@ use manager::bounded_cache::{BoundedCache, MAX_OBJECTS};
 use crate::problem::{Problem, Result};
 
 const FIRST: Duration = Duration::from_secs(15);
-const LONGEST: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Clone)]
 struct Failure {
@@ -18,20 +17,23 @@ struct Failure {
 }
 
 /// The last failures by object. A change of its spec ends the wait.
-pub struct Backoff(BoundedCache<(String, i64), Failure>);
+pub struct Backoff {
+    failures: BoundedCache<(String, i64), Failure>,
+    longest: Duration,
+}
 
 fn key(object: &impl Resource) -> (String, i64) {
     (object.uid().unwrap_or_default(), object.meta().generation.unwrap_or_default())
 }
 
 impl Backoff {
-    pub fn new() -> Self {
-        Self(BoundedCache::new(MAX_OBJECTS))
+    pub fn new(longest: Duration) -> Self {
+        Self { failures: BoundedCache::new(MAX_OBJECTS), longest }
     }
 
     /// Returns the number of failures in a row, or the last one while its delay lasts.
     pub fn check(&self, object: &impl Resource, now: Duration) -> Result<usize> {
-        match self.0.get(&key(object)) {
+        match self.failures.get(&key(object)) {
             Some(failure) if now < failure.until => Err(failure.problem),
             failure => Ok(failure.map_or(0, |failure| failure.count)),
         }
@@ -40,11 +42,11 @@ impl Backoff {
     /// Records and returns the result of an attempt.
     pub fn record<T>(&self, object: &impl Resource, now: Duration, result: Result<T>) -> Result<T> {
         match &result {
-            Ok(_) => self.0.remove(&key(object)),
+            Ok(_) => self.failures.remove(&key(object)),
             Err(problem) => {
-                let count = self.0.get(&key(object)).map_or(0, |failure| failure.count);
-                let until = now + (FIRST * (1 << count.min(8))).min(LONGEST);
-                self.0.insert(key(object), Failure { count: count + 1, until, problem: problem.clone() });
+                let count = self.failures.get(&key(object)).map_or(0, |failure| failure.count);
+                let until = now + (FIRST * (1 << count.min(8))).min(self.longest);
+                self.failures.insert(key(object), Failure { count: count + 1, until, problem: problem.clone() });
             }
         }
         result

@@ -1,12 +1,13 @@
 //! What the controllers share: caches, the store of a backup, and taking a snapshot.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions::{ConditionUpdate, update_conditions},
     labels::MOVE,
     paused,
     v1beta2::{Cluster, Machine},
+    version::Version,
 };
 use crypto::pki::KeyPair;
 use etcd::{ConnectOptions, EtcdTimeouts};
@@ -21,12 +22,16 @@ use manager::{
     secrets::{SecretCache, value},
     workload::WorkloadClusters,
 };
-use operations::{EtcdBackup, EtcdRestore, backup::Snapshot};
+use operations::{EtcdBackup, EtcdRestore, backup::Snapshot, concurrency::Operation};
 use serde_json::json;
 
+use super::catalog::Catalog;
 use crate::{
-    data::{Scratch, Subject},
-    objects,
+    data::{
+        self, Databases, Subject,
+        interface::{Etcd, Host, Members},
+    },
+    objects::{self, Objects},
     problem::{Problem, Reason, Result},
     store::{Backend, Credentials, Key, Origin, Store},
     workload,
@@ -37,6 +42,9 @@ pub const BY_CLUSTER: &str = "cluster";
 /// Requeue interval after a problem. Changes of Secrets and of the store trigger no reconcile.
 pub const RETRY: Duration = Duration::from_secs(15);
 
+/// Opens the directory of `spec.folder`.
+pub type Volume = Box<dyn Fn(&str) -> Result<Backend> + Send + Sync>;
+
 pub struct Context {
     pub backups: Informer<EtcdBackup>,
     pub restores: Informer<EtcdRestore>,
@@ -44,10 +52,11 @@ pub struct Context {
     pub machines: Informer<Machine>,
     pub writer: Writer,
     pub clock: Arc<dyn Clock>,
-    pub scratch: Scratch,
+    pub databases: Databases,
+    pub catalog: Catalog,
     secrets: SecretCache,
     workload: WorkloadClusters,
-    store_dir: PathBuf,
+    volume: Volume,
 }
 
 /// Returns the value in the index [`BY_CLUSTER`] of an object that belongs to a cluster in its namespace.
@@ -65,7 +74,7 @@ pub fn failure(type_: &str, problem: &Problem) -> ConditionUpdate {
 }
 
 impl Context {
-    pub fn new(manager: &mut Manager, scratch: Scratch, store_dir: PathBuf) -> Self {
+    pub fn new(manager: &mut Manager, etcd: Arc<dyn Etcd>, volume: Volume) -> Self {
         let backups =
             Informer::<EtcdBackup>::default().index(BY_CLUSTER, |it| vec![cluster_of(it, &it.spec.cluster_name)]);
         let restores =
@@ -79,10 +88,11 @@ impl Context {
             machines: manager.informer(machines),
             writer: manager.writer(),
             clock: manager.clock(),
-            scratch,
+            databases: Databases::new(etcd),
+            catalog: Catalog::new(),
             secrets: manager.secrets(),
             workload: manager.workload(),
-            store_dir,
+            volume,
         }
     }
 
@@ -101,11 +111,9 @@ impl Context {
             let message = format!("Cluster {name} has the EtcdBackup {} already: delete one", first.name_any());
             return Err(Reason::InvalidSettings.because(message));
         }
-        if cluster.is_deleting() {
-            return Err(unavailable("is being deleted"));
-        }
-        if paused::is_paused(Some(&cluster), &backup.metadata) {
-            return Err(unavailable("or this EtcdBackup is paused"));
+        let running = Operation::of_cluster(cluster.is_deleting(), paused::is_paused(Some(&cluster), &backup.metadata));
+        if let Some((_, reason)) = Operation::Snapshot.obstacle(&running) {
+            return Err(unavailable(&format!("is not backed up, because {reason}")));
         }
         Ok(cluster)
     }
@@ -143,10 +151,7 @@ impl Context {
         let invalid = |secret: &str, what: &str| Reason::InvalidSettings.because(format!("Secret {secret} {what}"));
         let name = &backup.spec.key_secret_name;
         let secret = self.own_secret(backup, name).await?;
-        let key = match secret.data.iter().flatten().collect::<Vec<_>>().as_slice() {
-            [(_, file)] => Key::parse(&file.0),
-            _ => Err("must have one entry, the file of age-keygen; several keys are lines of that file"),
-        };
+        let key = Key::of_entries(secret.data.as_ref().unwrap_or(&Default::default()));
         let key = key.map_err(|what| invalid(name, what))?;
         let root = if let Some(s3) = &backup.spec.s3 {
             let secret = self.own_secret(backup, &s3.secret_name).await?;
@@ -157,7 +162,7 @@ impl Context {
             let (id, authority) = (entry("AWS_ACCESS_KEY_ID")?, value(&secret, "ca.crt"));
             Backend::s3(s3, &Credentials { id, secret: entry("AWS_SECRET_ACCESS_KEY")?, authority })?
         } else {
-            Backend::folder(&self.store_dir, backup.spec.folder.as_deref().unwrap_or_default())?
+            (self.volume)(backup.spec.folder.as_deref().unwrap_or_default())?
         };
         let (cluster, authority) = (&backup.spec.cluster_name, self.key_pair(backup, Purpose::ClusterCa).await?);
         let origin = Origin::new(&backup.namespace().unwrap_or_default(), cluster, &authority.certificate);
@@ -185,25 +190,75 @@ impl Context {
         Timestamp::from_second(now.as_second() + 1).unwrap_or(now)
     }
 
-    /// Takes a snapshot. `attempt` is the number of earlier failures.
-    pub async fn take_snapshot(&self, backup: &EtcdBackup, store: &Store, attempt: usize) -> Result<Snapshot> {
-        let workload = self.workload.connect(&ObjectKey::of(backup).with_name(&backup.spec.cluster_name)).await;
-        let workload = workload.map_err(|error| Reason::ClusterUnavailable.because(error))?;
-        // A cluster that hangs must not hold the scratch directory.
-        let nodes = workload::provider_ids(workload.client()).await?;
-        let kubernetes = workload.client().apiserver_version().await.map_err(workload::unavailable)?.git_version;
-        let options = self.etcd(backup).await?;
-        let work = self.scratch.begin().await?;
+    /// Returns the Machines of the cluster of a backup that have a VM.
+    pub fn machines_of(&self, backup: &EtcdBackup) -> Vec<Arc<Machine>> {
+        let mut machines = self.machines.by_index(BY_CLUSTER, &cluster_of(backup, &backup.spec.cluster_name));
+        machines.retain(|machine| !machine.spec.provider_id.is_empty() && !machine.is_assumed_off());
+        machines
+    }
+
+    /// Returns the newest version of Kubernetes in the control plane, of the Machines with a Node if there are any.
+    pub fn version_of(&self, backup: &EtcdBackup) -> Option<String> {
+        let numbers = |machine: &Machine| machine.spec.version.parse().ok().map(|version: Version| version.numbers());
+        let machines = self.machines_of(backup).into_iter().filter(|machine| machine.is_control_plane());
+        let newest = machines.max_by_key(|machine| (machine.node_name().is_some(), numbers(machine)));
+        newest.map(|machine| machine.spec.version.clone())
+    }
+
+    /// Takes a snapshot, also while the API server does not answer. `attempt` is the number of earlier failures.
+    pub async fn take_snapshot(
+        &self,
+        backup: &EtcdBackup,
+        store: &Store,
+        purpose: data::Purpose,
+        attempt: usize,
+    ) -> Result<Snapshot> {
+        // A cluster that hangs must not hold the turn, so it is read first.
+        let read = async {
+            let workload =
+                self.workload.connect(&ObjectKey::of(backup).with_name(&backup.spec.cluster_name)).await.ok()?;
+            let nodes = workload::provider_ids(workload.client()).await.ok()?;
+            Some((workload, nodes))
+        };
+        let (workload, nodes) = read.await.unzip();
+        let work = self.databases.begin(purpose).await;
         let time = self.next_second().await;
         let objects = objects::collect(self.writer.client(), backup).await?;
-        let machines = self.machines.by_index(BY_CLUSTER, &cluster_of(backup, &backup.spec.cluster_name));
-        let addresses =
-            machines.iter().filter_map(|it| Some((it.node_name()?.to_owned(), it.ip_addresses()))).collect();
-        let workload::Member { client, version, forward } =
-            workload::choose_member(&workload, &options, &addresses, attempt).await?;
-        let stored = work.store(store, client, Subject { time, etcd: version, kubernetes, nodes, objects }).await;
-        drop(forward);
-        stored
+        if Objects(&objects).has_external_etcd() {
+            return Err(
+                Reason::ClusterUnavailable.because("The cluster has an external etcd: back it up with its own tools")
+            );
+        }
+        let machines = self.machines_of(backup);
+        let joined = machines.iter().filter(|machine| machine.node_name().is_some());
+        let nodes = nodes.unwrap_or_else(|| joined.map(|machine| machine.spec.provider_id.clone()).collect());
+        let host = |machine: &Arc<Machine>| Host {
+            name: machine.node_name().map_or_else(|| machine.name_any(), str::to_owned),
+            addresses: machine.ip_addresses(),
+        };
+        let hosts = machines.iter().filter(|machine| machine.is_control_plane()).map(host).collect();
+        let members = Members { hosts, options: self.etcd(backup).await?, workload, attempt };
+        let kubernetes = self.version_of(backup).unwrap_or_default();
+        work.store(store, &members, Subject { time, kubernetes, nodes, objects }).await
+    }
+
+    /// Deletes prepared data that no restore is going to send.
+    pub fn discard_unused_data(&self) -> Result<()> {
+        for uid in self.databases.etcd.kept()? {
+            let is_target = |machine: Arc<Machine>| machine.uid().as_ref() == Some(&uid);
+            let needs_it = |restore: &Arc<EtcdRestore>| {
+                restore.running_operation().is_some() && self.new_machine(restore).is_some_and(is_target)
+            };
+            if !self.restores.all().iter().any(needs_it) {
+                self.databases.etcd.discard(&uid)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the Machine that gets the data of a restore.
+    pub fn new_machine(&self, restore: &EtcdRestore) -> Option<Arc<Machine>> {
+        self.machines.get(&ObjectKey::of(restore).with_name(restore.progress()?.machine?))
     }
 
     /// Sets one condition with its own field manager, unless the object has it.

@@ -2,6 +2,7 @@
 //! objects, and `restores` for the data of an `EtcdRestore`.
 
 mod backoff;
+mod catalog;
 mod context;
 mod objects;
 mod restores;
@@ -9,13 +10,15 @@ mod snapshots;
 #[cfg(test)]
 mod tests;
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use self::context::Context;
-use crate::{data::Scratch, metrics::BackupMetrics};
+pub use self::context::Volume;
+use crate::{data::interface::Etcd, metrics::BackupMetrics};
 
-pub fn register(manager: &mut manager::Manager, scratch: Scratch, store_dir: PathBuf) {
-    let context = Arc::new(Context::new(manager, scratch, store_dir));
+/// Registers the controllers.
+pub fn register(manager: &mut manager::Manager, etcd: Arc<dyn Etcd>, volume: Volume) {
+    let context = Arc::new(Context::new(manager, etcd, volume));
     let backups = context.backups.clone();
     manager.metrics().extend(|registry| registry.register_collector(Box::new(BackupMetrics(move || backups.all()))));
     snapshots::register(manager, &context);

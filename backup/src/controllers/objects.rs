@@ -47,6 +47,8 @@ struct Collection {
     at: Option<Duration>,
     /// Whether it was stored, and nothing has changed since it began.
     is_current: bool,
+    /// Generation of the backup with which it has failed. Another one may have the cure, and is tried at once.
+    failed_generation: Option<i64>,
     /// UIDs of its objects.
     uids: Vec<String>,
 }
@@ -122,7 +124,10 @@ impl Reconciler for ObjectReconciler {
         if cluster.is_ok() {
             let (now, mut collections) = (self.context.clock.monotonic(), self.collections.lock());
             let last = collections.entry(key.clone()).or_default();
-            match last.at.and_then(|at| (at + PAUSE).checked_sub(now)) {
+            if last.failed_generation.take_if(|failed| Some(*failed) != backup.metadata.generation).is_some() {
+                last.at = None;
+            }
+            match last.at.and_then(|at| (at + PAUSE).checked_sub(now)).filter(|rest| !rest.is_zero()) {
                 _ if last.is_current => return Ok(Outcome::AwaitChange),
                 Some(rest) => return Ok(Outcome::Requeue(rest)),
                 None => (last.at, last.is_current) = (Some(now), true),
@@ -137,7 +142,10 @@ impl Reconciler for ObjectReconciler {
         if stored.is_ok() && reported.is_ok() {
             return Ok(Outcome::AwaitChange);
         }
-        self.collections.lock().entry(key.clone()).or_default().is_current = false;
+        let mut collections = self.collections.lock();
+        let last = collections.entry(key.clone()).or_default();
+        last.is_current = false;
+        last.failed_generation = backup.metadata.generation;
         reported.map(|()| Outcome::Requeue(RETRY))
     }
 }

@@ -1,5 +1,5 @@
 //! Does what the phase of an `EtcdRestore` needs of the store and its keys, and records the result for the control plane
-//! provider.
+//! provider. The data of the new Machine is prepared before any Machine is deleted, and kept until the cluster serves.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,9 +7,8 @@ use cluster_api::{
     conditions::{ConditionUpdate, Status},
     v1beta2::Machine,
 };
-use etcd::CLIENT_PORT;
-use futures::future::join_all;
 use kube::ResourceExt;
+use kubeadm::encryption::{Configuration, Key};
 use manager::{
     Manager, ObjectKey, Outcome, ReconcileError, Reconciler,
     bounded_cache::{BoundedCache, MAX_OBJECTS},
@@ -17,7 +16,6 @@ use manager::{
 };
 use operations::{
     EtcdBackup, EtcdRestore,
-    backup::SecretsCheck,
     record::{SOURCE, Source},
     restore::{Phase, SNAPSHOT_READY},
 };
@@ -27,7 +25,10 @@ use super::{
     context::{BY_CLUSTER, Context, RETRY, cluster_of, failure, keys_of},
 };
 use crate::{
-    data::Receiver,
+    data::{
+        Purpose, REVISIONS_PER_SECOND,
+        interface::{NewCluster, Target},
+    },
     objects::{self, Objects},
     problem::{Reason, Result},
     store::{Contents, Store, time_of},
@@ -35,6 +36,8 @@ use crate::{
 
 /// Requeue interval while the new Machine boots.
 const POLL: Duration = Duration::from_secs(2);
+const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
+const VERIFIED: &str = "The snapshot was verified for the plan, and is read again before a Machine is deleted";
 const WORKERS: usize = 4;
 
 struct RestoreReconciler {
@@ -47,14 +50,14 @@ struct RestoreReconciler {
 pub fn register(manager: &mut Manager, context: &Arc<Context>) {
     let reconciler = RestoreReconciler {
         context: Arc::clone(context),
-        backoff: Backoff::new(),
+        backoff: Backoff::new(LONGEST_BACKOFF),
         sent: BoundedCache::new(MAX_OBJECTS),
     };
     let restores = context.restores.clone();
     manager.controller("etcdrestore", &context.restores, reconciler, WORKERS).watches(
         &context.machines,
         move |old, new| {
-            let id = |machine: &Machine| machine.spec.provider_id.clone();
+            let id = |machine: &Machine| (machine.spec.provider_id.clone(), machine.is_deleting());
             let changed = new.or(old).filter(|_| old.map(id) != new.map(id));
             changed.map(|it| keys_of(&restores, &cluster_of(it, &it.spec.cluster_name))).unwrap_or_default()
         },
@@ -64,27 +67,50 @@ pub fn register(manager: &mut Manager, context: &Arc<Context>) {
 /// What the add-on has to do.
 #[derive(Debug, PartialEq, Eq)]
 enum Task {
+    /// Verifies the snapshot, unless that was done with the current keys.
     Verify,
     ListNewWorkers,
-    FindReceiver,
+    /// Prepares the data unless it is at hand, and confirms that the new Machine can take it.
+    Prepare,
     Save,
     Load,
 }
 
-/// Returns the task of a restore. `receiver` is the UID of its new Machine.
-fn task(restore: &EtcdRestore, receiver: Option<String>) -> Option<Task> {
-    if restore.spec.snapshot.is_none() || restore.metadata.deletion_timestamp.is_some() || restore.phase().is_final() {
+/// What the task of a restore depends on, beside its records.
+#[derive(Clone, Copy, Default)]
+struct Facts {
+    /// Whether the new Machine may have got its keys.
+    has_boot_data: bool,
+    /// Whether its data is prepared.
+    has_data: bool,
+    /// Whether a Machine of the plan is not being deleted.
+    has_old_machine: bool,
+}
+
+fn task(restore: &EtcdRestore, facts: Facts) -> Option<Task> {
+    let has_ended = restore.metadata.deletion_timestamp.is_some() || restore.phase() >= Phase::Finishing;
+    if restore.spec.snapshot.is_none() || has_ended || restore.unreadable_record().is_some() {
         return None;
     }
     let Some(source) = restore.source() else { return Some(Task::Verify) };
     let Some(progress) = restore.progress() else { return Some(Task::ListNewWorkers) };
-    let saves = progress.plan.safety_snapshot && restore.spec.skip_safety_snapshot != Some(true);
+    let saves = progress.plan.safety_snapshot
+        && restore.spec.skip_safety_snapshot != Some(true)
+        && source.safety_snapshot.is_none();
     match progress.phase {
-        Phase::Preparing if receiver.is_some() && source.receiver != receiver => Some(Task::FindReceiver),
-        Phase::Saving if saves && source.safety_snapshot.is_none() => Some(Task::Save),
+        // A person has deleted the last Machines to free an address. They remain until their data is saved.
+        Phase::Preparing if saves && !facts.has_old_machine => Some(Task::Save),
+        Phase::Preparing if !facts.has_boot_data => Some(Task::Verify),
+        _ if !facts.has_data => Some(Task::Prepare),
         Phase::Loading => Some(Task::Load),
-        _ => None,
+        Phase::Saving if saves => Some(Task::Save),
+        Phase::Fencing if source.ready_in.is_some() => None,
+        _ => (source.ready_in != Some(progress.since)).then_some(Task::Prepare),
     }
+}
+
+fn fingerprints(objects: Objects<'_>) -> Vec<String> {
+    objects.encryption().unwrap_or_default().iter().flat_map(Configuration::keys).map(Key::fingerprint).collect()
 }
 
 fn working(message: impl Into<String>) -> ConditionUpdate {
@@ -98,13 +124,25 @@ fn done(message: impl Into<String>) -> ConditionUpdate {
 impl Reconciler for RestoreReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> std::result::Result<Outcome, ReconcileError> {
         let context = &self.context;
+        let kept = context.discard_unused_data().and_then(|()| context.databases.etcd.kept());
+        let kept = kept.map_err(|problem| ReconcileError::transient(problem.message))?;
         let Some(restore) = context.restores.get(key) else { return Ok(Outcome::AwaitChange) };
-        let machine = restore.progress().and_then(|progress| context.machines.get(&key.with_name(progress.machine?)));
-        let Some(task) = task(&restore, machine.as_ref().and_then(|machine| machine.uid())) else {
-            return Ok(Outcome::AwaitChange);
+        let machine = context.new_machine(&restore).filter(|machine| !machine.is_deleting());
+        let planned = restore.progress().map(|progress| progress.plan.delete).unwrap_or_default();
+        let mut old_machines = planned.iter().filter_map(|name| context.machines.get(&key.with_name(name)));
+        let facts = Facts {
+            has_boot_data: machine.as_ref().is_some_and(|machine| machine.spec.bootstrap.data_secret_name.is_some()),
+            has_data: machine.as_ref().and_then(|machine| machine.uid()).is_some_and(|uid| kept.contains(&uid)),
+            has_old_machine: old_machines.any(|machine| !machine.is_deleting()),
         };
+        let Some(task) = task(&restore, facts) else { return Ok(Outcome::AwaitChange) };
+        // The provider must learn of lost data before the long work that replaces it.
+        if let Some(source) = restore.source().filter(|source| source.ready_in.is_some() && !facts.has_data) {
+            self.record(&restore, &Source { ready_in: None, ..source }).await?;
+            return Ok(Outcome::Requeue(Duration::ZERO));
+        }
         let (update, outcome) = match self.perform(&restore, &task, machine.as_deref()).await {
-            Ok(update) if matches!(task, Task::FindReceiver | Task::Load) => (update, Outcome::Requeue(POLL)),
+            Ok(update) if matches!(task, Task::Prepare | Task::Load) => (update, Outcome::Requeue(POLL)),
             Ok(update) => (update, Outcome::AwaitChange),
             Err(problem) if task == Task::Save => {
                 let message = format!("{problem}. To give up the current data, set spec.skipSafetySnapshot");
@@ -126,50 +164,45 @@ impl RestoreReconciler {
                 .because(format!("Cluster {cluster} has no EtcdBackup, which names the store and the key"))
         })?;
         let mut source = restore.source().unwrap_or_default();
-        let update = match task {
-            Task::Verify | Task::ListNewWorkers => {
+        let update = match (task, machine) {
+            (Task::ListNewWorkers, _) => {
+                let (_, contents) = self.open(restore, &backup).await?;
+                source.new_workers = self.describe(restore, &contents).new_workers;
+                done(VERIFIED)
+            }
+            (Task::Verify, _) => {
                 let (store, contents) = self.open(restore, &backup).await?;
-                if *task == Task::Verify {
-                    let verify = async |_| self.verify(&backup, &store, &contents).await;
+                let objects = objects::collect(context.writer.client(), &backup).await?;
+                let keys = Some(fingerprints(Objects(&objects)));
+                if source.keys != keys {
+                    let verify = async |_| self.verify(&backup, &store, &contents, Objects(&objects)).await;
                     self.attempt(restore, "Verifying the snapshot", verify).await?;
                 }
-                source = self.describe(restore, &contents);
-                done("The snapshot is verified")
+                source = Source { keys, safety_snapshot: source.safety_snapshot, ..self.describe(restore, &contents) };
+                done(VERIFIED)
             }
-            Task::Save => {
+            (Task::Save, _) => {
                 let store = context.store(&backup).await?;
-                let save = async |attempt| context.take_snapshot(&backup, &store, attempt).await;
-                let name = self.attempt(restore, "Taking a snapshot of the current data", save).await?.name;
+                let save = async |attempt| self.save(&backup, &store, attempt).await;
+                let name = self.attempt(restore, "Taking a snapshot of the current data", save).await?;
                 let update = done(format!("The current data is in snapshot {name}"));
                 source.safety_snapshot = Some(name);
                 update
             }
-            Task::FindReceiver | Task::Load => {
-                let Some(machine) = machine else { return Ok(working("Waiting for the new Machine")) };
-                let (name, receiver) = (machine.name_any(), self.connect(restore, &backup, machine).await?);
-                match receiver {
-                    None if *task == Task::Load => working(format!("Waiting for the API server of Machine {name}")),
-                    None => working(format!(
-                        "Waiting for Machine {name} to answer at port 2379. If it has booted, open that port to the \
-                         management cluster, and check that the VM template has openssl"
-                    )),
-                    Some(receiver) if *task == Task::Load => {
-                        let load = async |_| self.load(restore, &backup, machine, receiver).await;
-                        self.attempt(restore, "Preparing and sending the data", load).await?;
-                        working(format!("Waiting for the API server of Machine {name}"))
-                    }
-                    Some(_) => {
-                        source.receiver = machine.uid();
-                        done(format!("Machine {name} waits for the data"))
-                    }
-                }
-            }
+            (Task::Prepare | Task::Load, None) => working("Waiting for the new Machine"),
+            (Task::Prepare, Some(machine)) => self.prepare(restore, &backup, machine, &mut source).await?,
+            (Task::Load, Some(machine)) => self.load(restore, &backup, machine).await?,
         };
         if restore.source().as_ref() != Some(&source) {
-            let (key, patch) = (ObjectKey::of(restore), restore.recording(SOURCE, &source));
-            fault::around("record-source", context.writer.merge_unchecked::<EtcdRestore>(&key, &patch)).await?;
+            self.record(restore, &source).await?;
         }
         Ok(update)
+    }
+
+    async fn record(&self, restore: &EtcdRestore, source: &Source) -> std::result::Result<(), ReconcileError> {
+        let key = ObjectKey::of(restore);
+        let patch = restore.recording(SOURCE, source);
+        fault::around("record-source", self.context.writer.merge_unchecked::<EtcdRestore>(&key, &patch)).await.map(drop)
     }
 
     /// Reports the beginning of long work, and does it unless it has failed a moment ago.
@@ -191,23 +224,31 @@ impl RestoreReconciler {
         let time = restore.spec.snapshot.as_deref().and_then(time_of).ok_or_else(|| {
             Reason::InvalidSettings.because("spec.snapshot must be a name as `kubectl basalt backups` lists them")
         })?;
-        let store = self.context.store(backup).await?;
-        let contents = store.read_contents(time).await?;
-        Ok((store, contents))
+        self.context.store(backup).await?.find(time).await
     }
 
     /// Verifies a snapshot with the keys that a new machine would get now.
-    async fn verify(&self, backup: &EtcdBackup, store: &Store, contents: &Contents) -> Result<()> {
-        let objects = objects::collect(self.context.writer.client(), backup).await?;
-        let verified = self.context.scratch.begin().await?.verify(store, contents, &Objects(&objects)).await?;
-        if verified.secrets != SecretsCheck::Unreadable {
-            return Ok(());
-        }
-        Err(Reason::SnapshotUnusable.because(format!(
-            "A new machine would not have the key \"{}\" of Secrets in the snapshot: add it to the configuration for \
-             encryption; `basalt-backup export --at` has the one of that time",
-            verified.key
-        )))
+    async fn verify(
+        &self,
+        backup: &EtcdBackup,
+        store: &Store,
+        contents: &Contents,
+        objects: Objects<'_>,
+    ) -> Result<()> {
+        let verified = self.context.databases.begin(Purpose::Restore).await.verify(store, contents, objects).await;
+        self.context.catalog.record(backup, contents.time, &verified);
+        verified?.require_keys()
+    }
+
+    /// Takes the safety snapshot, and returns its name. The Machines that are about to be deleted may have the only copy of
+    /// a key that it lacks.
+    async fn save(&self, backup: &EtcdBackup, store: &Store, attempt: usize) -> Result<String> {
+        let snapshot = self.context.take_snapshot(backup, store, Purpose::Restore, attempt).await?;
+        let Some(defect) = snapshot.known_defect() else { return Ok(snapshot.name) };
+        // Each attempt would leave another one.
+        store.delete(snapshot.time.0).await?;
+        let cause = defect.description();
+        Err(Reason::SnapshotFailed.because(format!("A snapshot of the current data is not whole, because {cause}")))
     }
 
     fn describe(&self, restore: &EtcdRestore, contents: &Contents) -> Source {
@@ -223,30 +264,70 @@ impl RestoreReconciler {
         }
     }
 
-    async fn connect(&self, restore: &EtcdRestore, backup: &EtcdBackup, machine: &Machine) -> Result<Option<Receiver>> {
-        let (options, protocol) = (self.context.etcd(backup).await?, restore.protocol());
-        let connect = |address| Receiver::connect((address, CLIENT_PORT).into(), &protocol, &options);
-        Ok(join_all(machine.ip_addresses().into_iter().map(connect)).await.into_iter().flatten().next())
+    async fn target(&self, restore: &EtcdRestore, backup: &EtcdBackup, machine: &Machine) -> Result<Target> {
+        Ok(Target {
+            uid: machine.uid().unwrap_or_default(),
+            addresses: machine.ip_addresses(),
+            protocol: restore.protocol(),
+            options: self.context.etcd(backup).await?,
+        })
     }
 
-    async fn load(&self, restore: &EtcdRestore, backup: &EtcdBackup, machine: &Machine, first: Receiver) -> Result<()> {
-        let (context, uid, identity) = (&self.context, machine.uid().unwrap_or_default(), first.into_identity());
-        let failed = |what: &str| Reason::TransferFailed.because(format!("Machine {} {what}", machine.name_any()));
-        if self.sent.get(&uid).is_some() {
-            self.sent.remove(&uid);
-            return Err(failed("has not accepted the data: read its console, and check the free space for etcd"));
-        }
-        let (store, contents) = self.open(restore, backup).await?;
-        let work = context.scratch.begin().await?;
-        work.prepare(&store, &contents, &Objects(&contents.objects), &identity, context.clock.now()).await?;
-        // The script listens again a moment after each connection.
-        for _ in 0..10 {
-            if let Some(receiver) = self.connect(restore, backup, machine).await? {
-                return work.send(receiver).await.map(|()| self.sent.insert(uid, ()));
+    async fn prepare(
+        &self,
+        restore: &EtcdRestore,
+        backup: &EtcdBackup,
+        machine: &Machine,
+        source: &mut Source,
+    ) -> Result<ConditionUpdate> {
+        let context = &self.context;
+        let name = machine.name_any();
+        let target = self.target(restore, backup, machine).await?;
+        let Some(member) = context.databases.etcd.find_receiver(&target).await else {
+            return Ok(working(format!(
+                "Waiting for Machine {name} to answer at port 2379. If it has booted, open that port to the management \
+                 cluster, and check that the VM template has openssl"
+            )));
+        };
+        if !context.databases.etcd.kept()?.contains(&target.uid) {
+            let objects = objects::collect(context.writer.client(), backup).await?;
+            if source.keys.as_ref().is_some_and(|keys| *keys != fingerprints(Objects(&objects))) {
+                return Err(Reason::TransferFailed.because(format!(
+                    "The encryption keys have changed since Machine {name} was created: delete it, and another one is created"
+                )));
             }
-            tokio::time::sleep(POLL / 4).await;
+            let prepare = async |_| {
+                let (store, contents) = self.open(restore, backup).await?;
+                let work = context.databases.begin(Purpose::Restore).await;
+                let revision = context.clock.now().as_second() * REVISIONS_PER_SECOND;
+                let new = NewCluster { member: &member, token: &target.uid, revision };
+                work.prepare(&store, &contents, Objects(&objects), new).await
+            };
+            self.attempt(restore, "Preparing the data", prepare).await?;
         }
-        Err(failed("no longer answers at port 2379: delete it, and another one is created"))
+        source.receiver = Some(target.uid);
+        source.ready_in = restore.progress().map(|progress| progress.since);
+        Ok(done(format!("The data is prepared, and Machine {name} waits for it")))
+    }
+
+    /// Needs neither the store nor a turn.
+    async fn load(&self, restore: &EtcdRestore, backup: &EtcdBackup, machine: &Machine) -> Result<ConditionUpdate> {
+        let etcd = &self.context.databases.etcd;
+        let name = machine.name_any();
+        let target = self.target(restore, backup, machine).await?;
+        if etcd.find_receiver(&target).await.is_some() {
+            let send = async |_| {
+                if self.sent.get(&target.uid).is_some() {
+                    self.sent.remove(&target.uid);
+                    return Err(Reason::TransferFailed.because(format!(
+                        "Machine {name} has not accepted the data: read its console, and check the free space for etcd"
+                    )));
+                }
+                fault::around("send-data", etcd.send(&target)).await.map(|()| self.sent.insert(target.uid.clone(), ()))
+            };
+            self.attempt(restore, "Sending the data", send).await?;
+        }
+        Ok(working(format!("Waiting for the API server of Machine {name}")))
     }
 }
 
@@ -268,11 +349,15 @@ mod tests {
             });
             let spec = json!({"clusterName": "c", "snapshot": "s"});
             let restore = json!({"metadata": {"uid": uid, "annotations": annotations}, "spec": spec});
-            task(&serde_json::from_value(restore).unwrap(), Some("machine".to_owned()))
+            task(
+                &serde_json::from_value(restore).unwrap(),
+                Facts { has_boot_data: true, has_data: true, has_old_machine: true },
+            )
         };
         let tasks = ["Preparing", "Saving", "Fencing", "Loading", "Finishing", "Completed"].map(|it| task_in(it, "u"));
-        assert_eq!(tasks, [Some(Task::FindReceiver), Some(Task::Save), None, Some(Task::Load), None, None]);
+        assert_eq!(tasks, [Some(Task::Prepare), Some(Task::Save), Some(Task::Prepare), Some(Task::Load), None, None]);
         assert_eq!(task_in("Loading", "copy"), Some(Task::Verify));
         assert_eq!(task_in("Completed", "copy"), None);
+        assert_eq!(task_in("OfALaterRelease", "u"), None);
     }
 }

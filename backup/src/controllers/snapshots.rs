@@ -1,22 +1,20 @@
 //! Takes the snapshots of an `EtcdBackup`, deletes old ones, and lists the others in its status.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_api::{
-    conditions::{ConditionUpdate, types::READY, update_conditions},
+    conditions::{self, ConditionUpdate, types::READY, update_conditions},
     v1beta2::Cluster,
+    version::Version,
 };
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
-use manager::{
-    Manager, ObjectKey, Outcome, ReconcileError, Reconciler,
-    bounded_cache::{BoundedCache, MAX_OBJECTS},
-    fault,
-};
+use manager::{Manager, ObjectKey, Outcome, ReconcileError, Reconciler, fault};
 use operations::{
-    EtcdBackup,
-    backup::{CURRENT, EtcdBackupStatus, SecretsCheck, Snapshot},
-    restore::Phase,
+    EtcdBackup, EtcdRestore,
+    backup::{CURRENT, Defect, EtcdBackupStatus, Snapshot},
+    concurrency::Operation,
+    restore::{Phase, SNAPSHOT_READY, accepts_data_of},
 };
 
 use super::{
@@ -24,8 +22,9 @@ use super::{
     context::{BY_CLUSTER, Context, RETRY, cluster_of, failure, keys_of},
 };
 use crate::{
+    data::Purpose,
     problem::{Reason, Result},
-    schedule,
+    schedule::{self, Inventory},
     store::{Store, time_of},
 };
 
@@ -33,20 +32,19 @@ use crate::{
 const LISTED: usize = 50;
 /// Workers wait for stores and clusters, but only one at a time has a database.
 const WORKERS: usize = 8;
+const LONGEST_BACKOFF: Duration = Duration::from_secs(15 * 60);
+/// A snapshot that is due within this time is waited for, so that the status which answers a request has its result.
+const IMMINENT: SignedDuration = SignedDuration::from_secs(2);
+/// Age of a Cluster up to which its first snapshot waits for a ready Node.
+const NETWORK_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 struct SnapshotReconciler {
     context: Arc<Context>,
     backoff: Backoff,
-    /// The newest snapshot that was opened and the digest of the keys that did it, by backup.
-    opened: BoundedCache<String, (String, String)>,
 }
 
 pub fn register(manager: &mut Manager, context: &Arc<Context>) {
-    let reconciler = SnapshotReconciler {
-        context: Arc::clone(context),
-        backoff: Backoff::new(),
-        opened: BoundedCache::new(MAX_OBJECTS),
-    };
+    let reconciler = SnapshotReconciler { context: Arc::clone(context), backoff: Backoff::new(LONGEST_BACKOFF) };
     let (of_cluster, of_restore) = (context.backups.clone(), context.backups.clone());
     manager
         .controller("etcdbackup", &context.backups, reconciler, WORKERS)
@@ -55,9 +53,13 @@ pub fn register(manager: &mut Manager, context: &Arc<Context>) {
             let changed = new.or(old).filter(|_| old.map(state) != new.map(state));
             changed.map(|cluster| keys_of(&of_cluster, &ObjectKey::of(cluster).to_string())).unwrap_or_default()
         })
-        .watches(&context.restores, move |_, new| {
-            let ended = new.filter(|restore| restore.phase() == Phase::Completed);
-            ended.map(|it| keys_of(&of_restore, &cluster_of(it, &it.spec.cluster_name))).unwrap_or_default()
+        .watches(&context.restores, move |old, new| {
+            let state = |restore: &EtcdRestore| {
+                let verified = conditions::get(restore.conditions(), SNAPSHOT_READY).map(|ready| ready.reason.clone());
+                (restore.phase().is_final(), restore.running_operation(), verified)
+            };
+            let changed = new.or(old).filter(|_| old.map(state) != new.map(state));
+            changed.map(|it| keys_of(&of_restore, &cluster_of(it, &it.spec.cluster_name))).unwrap_or_default()
         });
 }
 
@@ -92,89 +94,158 @@ impl SnapshotReconciler {
         let requested = backup.spec.requested_at.iter().map(|time| time.0);
         let requests: Vec<_> = ends.map(|progress| progress.since).chain(requested).collect();
         let next = |newest| schedule::next_snapshot(&cluster, backup.interval(), newest, &requests);
+        context.discard_unused_data()?;
         // A store that refuses deletions still gets snapshots, and a full one gets room first.
         let mut pruned = self.refresh(backup, &store, snapshots).await?;
-        let mut newest = self.newest_usable(backup, &store, snapshots).await?;
-        if next(newest) <= context.clock.now() {
-            if !context.cluster(backup)?.is_control_plane_initialized() {
-                return Err(Reason::ClusterUnavailable.because("Waiting for the control plane to be initialized"));
+        // Another snapshot cures a damaged file or a replaced key, but no other defect.
+        let newest = snapshots.first().filter(|newest| newest.defect != Some(Defect::FileUnusable));
+        let mut newest = newest.map(|newest| newest.time.0);
+        let rest = next(newest).duration_since(context.clock.now());
+        if rest <= IMMINENT {
+            let running: Vec<_> = restores.iter().filter_map(|restore| restore.running_operation()).collect();
+            if let Some((_, reason)) = Operation::Snapshot.obstacle(&running) {
+                return Err(Reason::ClusterUnavailable.because(format!("Waiting for an EtcdRestore: {reason}")));
+            }
+            if snapshots.is_empty() {
+                self.check_start(backup)?;
             }
             let attempt = self.backoff.check(backup, context.clock.monotonic())?;
-            let taken = context.take_snapshot(backup, &store, attempt).await;
-            newest = Some(self.backoff.record(backup, context.clock.monotonic(), taken)?.time.0);
-            pruned = self.refresh(backup, &store, snapshots).await?;
+            tokio::time::sleep(rest.try_into().unwrap_or_default()).await;
+            let take = async {
+                let time = context.take_snapshot(backup, &store, Purpose::Backup, attempt).await?.time.0;
+                pruned = self.refresh(backup, &store, snapshots).await?;
+                // Without the backoff, a store that changes each file would get snapshots without a pause.
+                if snapshots.iter().any(|listed| listed.time.0 == time && listed.defect == Some(Defect::FileUnusable)) {
+                    return Err(Reason::StoreFailed
+                        .because("The store lists the new snapshot with another size: check the store"));
+                }
+                Ok(time)
+            };
+            let taken = take.await;
+            newest = Some(self.backoff.record(backup, context.clock.monotonic(), taken)?);
         }
         pruned.map(|()| next(newest))
     }
 
-    /// Deletes expired snapshots, and lists the others. The inner result is that of the deletions.
-    async fn refresh(&self, backup: &EtcdBackup, store: &Store, snapshots: &mut Vec<Snapshot>) -> Result<Result<()>> {
-        let mut stored = store.list().await?;
-        let restores = self.context.restores.by_index(BY_CLUSTER, &cluster_of(backup, &backup.spec.cluster_name));
-        let protected: Vec<_> = restores.iter().flat_map(|it| it.snapshots()).filter_map(|it| time_of(&it)).collect();
-        let (now, mut pruned) = (self.context.clock.now(), Ok(()));
-        // A snapshot with an index of another format, or a damaged one, neither counts nor expires.
-        let mut listed = Vec::new();
-        for time in stored.verified.clone().into_iter().rev().filter(|time| *time <= now) {
-            let known = snapshots.iter().find(|known| known.time.0 == time).cloned();
-            match known {
-                Some(known) => listed.push(known),
-                None if listed.len() >= LISTED => {}
-                None => match store.read_index(time).await {
-                    Err(problem) if problem.reason == Reason::SnapshotUnusable => _ = stored.verified.remove(&time),
-                    index => listed.push(index?),
-                },
-            }
+    /// Fails while a new cluster lacks its network plugin, which nothing would install again after a restore.
+    fn check_start(&self, backup: &EtcdBackup) -> Result<()> {
+        let cluster = self.context.cluster(backup)?;
+        if !cluster.is_control_plane_initialized() {
+            return Err(Reason::ClusterUnavailable.because("Waiting for the control plane to be initialized"));
         }
-        for time in schedule::expired(&stored, backup.spec.keep, &protected, now) {
-            pruned = store.delete(time).await;
-            if pruned.is_err() {
-                break;
-            }
-            listed.retain(|snapshot| snapshot.time.0 != time);
+        let now = self.context.clock.now();
+        let is_new = cluster.creation_timestamp().is_some_and(|time| now.duration_since(time.0) < NETWORK_TIMEOUT);
+        let machines = self.context.machines_of(backup);
+        let has_network = machines.iter().any(|machine| conditions::is_true(machine.conditions(), "NodeReady"));
+        if is_new && !has_network && backup.spec.requested_at.is_none() {
+            return Err(Reason::ClusterUnavailable.because("Waiting for a ready Node, which needs the network plugin"));
         }
-        listed.truncate(LISTED);
-        *snapshots = listed;
-        Ok(pruned)
+        Ok(())
     }
 
-    /// Returns the time of the newest snapshot, unless the keys do not open it, for example because they were replaced.
-    async fn newest_usable(&self, backup: &EtcdBackup, store: &Store, all: &[Snapshot]) -> Result<Option<Timestamp>> {
-        let Some(newest) = all.first() else { return Ok(None) };
-        let (uid, opened) = (backup.uid().unwrap_or_default(), (newest.name.clone(), store.key.digest()));
-        if self.opened.get(&uid).as_ref() != Some(&opened) {
-            match store.read_contents(newest.time.0).await {
-                Err(problem) if problem.reason == Reason::SnapshotUnusable => return Ok(None),
-                contents => drop(contents?),
+    /// Deletes expired snapshots, and lists the others. The inner result is that of the deletions.
+    async fn refresh(&self, backup: &EtcdBackup, store: &Store, snapshots: &mut Vec<Snapshot>) -> Result<Result<()>> {
+        let context = &self.context;
+        let history = store.history().await?;
+        let mut inventory = Inventory::default();
+        let mut directories = BTreeMap::new();
+        let mut listed = BTreeMap::new();
+        for store in &history {
+            let stored = store.list().await?;
+            directories.extend(stored.indexed.keys().chain(&stored.incomplete).map(|time| (*time, store)));
+            inventory.incomplete.extend(stored.incomplete);
+            for (&time, &sizes) in stored.indexed.range(..=context.clock.now()) {
+                // A snapshot with an index of another format, or a damaged one, neither counts nor expires.
+                let Some(snapshot) = context.catalog.describe(backup, store, time, sizes).await? else { continue };
+                let group = if snapshot.is_whole() { &mut inventory.whole } else { &mut inventory.defective };
+                group.insert(time);
+                listed.insert(time, snapshot);
             }
-            self.opened.insert(uid, opened);
         }
-        Ok(Some(newest.time.0))
+        let restores = context.restores.by_index(BY_CLUSTER, &cluster_of(backup, &backup.spec.cluster_name));
+        let protected: Vec<_> =
+            restores.iter().flat_map(|restore| restore.snapshots()).filter_map(|name| time_of(&name)).collect();
+        let mut expired = schedule::expired(&inventory, backup.spec.keep, &protected, context.clock.now());
+        let mut pruned = Ok(());
+        if let Some(damaged) = restores.iter().find(|restore| restore.unreadable_record().is_some()) {
+            expired.clear();
+            pruned = Err(Reason::InvalidSettings.because(format!(
+                "No snapshot expires while a record of EtcdRestore {} cannot be read: correct or delete that object",
+                damaged.name_any()
+            )));
+        }
+        for (time, store) in directories.into_iter().filter(|(time, _)| expired.contains(time)) {
+            match store.delete(time).await {
+                Ok(()) => _ = listed.remove(&time),
+                Err(problem) => pruned = Err(problem),
+            }
+        }
+        let version = context.version_of(backup).and_then(|text| text.parse::<Version>().ok());
+        *snapshots = for_status(listed.into_values().rev().collect(), version.as_ref());
+        Ok(pruned)
     }
 }
 
+/// Returns the newest snapshots, and among them the newest whole one. `version` is that of the cluster.
+fn for_status(mut snapshots: Vec<Snapshot>, version: Option<&Version>) -> Vec<Snapshot> {
+    for snapshot in &mut snapshots {
+        if version.is_some_and(|version| !accepts_data_of(version.minor(), &snapshot.version)) {
+            snapshot.defect.get_or_insert(Defect::VersionSkew);
+        }
+    }
+    if let Some(whole) = snapshots.iter().position(Snapshot::is_whole).filter(|index| *index >= LISTED) {
+        snapshots.swap(LISTED - 1, whole);
+    }
+    snapshots.truncate(LISTED);
+    snapshots
+}
+
 fn ready(snapshots: &[Snapshot], settled: &Result<Timestamp>) -> ConditionUpdate {
-    match (settled, snapshots.first()) {
+    match (settled, snapshots.first().and_then(Snapshot::known_defect)) {
         (Err(problem), _) => failure(READY, problem),
-        (_, Some(newest)) if newest.secrets == SecretsCheck::Unreadable => ConditionUpdate::new(
-            READY,
-            false,
-            "EncryptionKeyMissing",
-            "A new control plane machine could not decrypt the Secrets in the newest snapshot: copy the configuration for \
-             encryption from a running machine, as the runbook \"Lost encryption key\" describes",
-        ),
+        (_, Some(defect)) => {
+            let reason =
+                if defect == Defect::EncryptionKeyMissing { "EncryptionKeyMissing" } else { "SnapshotDefective" };
+            let message = format!("The newest snapshot cannot be restored whole, because {}", defect.description());
+            ConditionUpdate::new(READY, false, reason, message)
+        }
         _ => ConditionUpdate::new_true(READY, READY),
     }
 }
 
 fn current(snapshots: &[Snapshot], interval: Duration, now: Timestamp) -> ConditionUpdate {
-    match snapshots.first() {
+    match snapshots.iter().find(|snapshot| snapshot.is_whole()) {
         Some(newest) if now.duration_since(newest.time.0).unsigned_abs() <= 2 * interval => {
             ConditionUpdate::new_true(CURRENT, "Current")
         }
         Some(newest) => {
-            ConditionUpdate::new(CURRENT, false, "Outdated", format!("The newest snapshot is {}", newest.name))
+            ConditionUpdate::new(CURRENT, false, "Outdated", format!("The newest whole snapshot is {}", newest.name))
         }
         None => ConditionUpdate::new(CURRENT, false, "NoSnapshot", "The store has no verified snapshot"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn snapshot(version: &str, secrets: &str) -> Snapshot {
+        let time = Timestamp::UNIX_EPOCH;
+        let index =
+            json!({"name": "s", "time": time, "revision": 1, "size": 1, "version": version, "secrets": secrets});
+        serde_json::from_value(index).unwrap()
+    }
+
+    #[test]
+    fn only_a_whole_snapshot_is_current() {
+        let version = "v1.36.8".parse().ok();
+        let reason = |all| current(&for_status(all, version.as_ref()), RETRY, Timestamp::UNIX_EPOCH).reason;
+        let mut all = vec![snapshot("v1.36.8", "Unreadable"); LISTED];
+        all.push(snapshot("v1.34.5", "Readable"));
+        assert_eq!(reason(all.clone()), "NoSnapshot");
+        all.push(snapshot("v1.35.0", "Readable"));
+        assert_eq!(reason(all), "Current");
     }
 }

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    data::Scratch,
+    programs::Programs,
     store::{Backend, Contents, DATABASE, Key, Origin, Store, key, name_of},
 };
 
@@ -28,7 +28,7 @@ use crate::{
 fn lists_every_effect() {
     let mut found = manager::fault::effects_in(concat!(env!("CARGO_MANIFEST_DIR"), "/src").as_ref()).unwrap();
     found.dedup();
-    assert_eq!(found, include_str!("../../effects.txt").lines().collect::<Vec<_>>());
+    assert_eq!(found, crate::EFFECTS.lines().collect::<Vec<_>>());
 }
 
 /// Follows the paused time of tokio.
@@ -120,7 +120,9 @@ async fn idle_clusters_cost_no_writes_and_begin_their_snapshots_apart() {
         add_cluster(&client, root.path(), &format!("c{index}"), (&authority.certificate, &key::tests::line())).await;
     }
     let mut manager = testing::manager_with_clock(crate::IDENTITY, client.clone(), client.clone(), clock.clone());
-    super::register(&mut manager, Scratch::new(scratch.path(), "etcd".into()).unwrap(), root.path().to_owned());
+    let programs = Programs::new(scratch.path(), "etcd".into()).unwrap();
+    let volume = root.path().to_owned();
+    super::register(&mut manager, Arc::new(programs), Box::new(move |folder| Backend::folder(&volume, folder)));
     tokio::spawn(async move { manager.run_embedded().await.unwrap() });
     sleep(SETTLED).await;
 

@@ -1,65 +1,58 @@
 //! Work on databases: storing a snapshot, verifying it, and preparing it for a new Machine. One runs at a time.
 
-mod archive;
-mod encryption;
-mod receiver;
-mod server;
-#[cfg(test)]
-mod tests;
+pub mod interface;
+mod keys;
 
-use std::{
-    fs, io,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use std::sync::Arc;
 
-use cluster_api::version::Version;
-use etcd::{EtcdClient, PEER_PORT};
+use etcd::PEER_PORT;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kubeadm::encryption::Encrypted;
 use manager::fault;
 use operations::backup::{SecretsCheck, Snapshot};
 use serde_json::Value;
-use tempfile::TempDir;
-use tokio::{
-    runtime::Handle,
-    sync::{Mutex, MutexGuard},
-};
+use tokio::sync::{Mutex, MutexGuard};
 
-use self::server::{DATA, SNAPSHOT, Server};
-pub use self::{receiver::Receiver, server::Identity};
+use self::{
+    interface::{Etcd, Identity, Members, NewCluster, Opened, Uploaded},
+    keys::Keys,
+};
 use crate::{
     objects::Objects,
-    problem::{Problem, Reason, Result},
-    store::{Contents, DATABASE, Database, Store, name_of, unusable},
+    problem::{Reason, Result},
+    store::{Contents, DATABASE, Database, Origin, Store, name_of, unusable},
 };
 
-/// Prefix of the directories in the scratch directory. Others are left alone.
-const PREFIX: &str = "etcd-";
-const SEALED: &str = "sealed";
 /// A restore raises the revision to this multiple of the Unix time, which no cluster reaches by writing. A fixed amount
 /// would go backwards when a snapshot is restored twice.
-const REVISIONS_PER_SECOND: i64 = 100_000;
+pub const REVISIONS_PER_SECOND: i64 = 100_000;
 
-/// The scratch directory, and the programs of etcd.
-pub struct Scratch {
-    root: PathBuf,
-    programs: PathBuf,
+/// Gives the scratch space to one operation at a time.
+pub struct Databases {
+    pub etcd: Arc<dyn Etcd>,
     turn: Mutex<()>,
+    /// Snapshots wait here first, so that a restore waits for at most one of them.
+    snapshot_queue: Mutex<()>,
 }
 
-/// The use of the scratch directory by one operation. Its files are deleted when it is dropped.
+/// What a turn is needed for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Backup,
+    Restore,
+}
+
+/// The turn of one operation.
 pub struct Work<'a> {
-    folder: TempDir,
-    programs: &'a Path,
+    etcd: &'a dyn Etcd,
     _turn: MutexGuard<'a, ()>,
+    _place: Option<MutexGuard<'a, ()>>,
 }
 
 /// What is known about a cluster before its snapshot.
 pub struct Subject {
     pub time: Timestamp,
-    /// Version of etcd.
-    pub etcd: String,
     /// Version of Kubernetes.
     pub kubernetes: String,
     /// Provider IDs of its Nodes.
@@ -72,59 +65,51 @@ pub struct Verified {
     pub revision: i64,
     pub secrets: SecretsCheck,
     /// Provider and name of the key with that result.
-    pub key: String,
+    key: String,
 }
 
-impl Scratch {
-    /// Deletes what an earlier process has left.
-    pub fn new(root: &Path, programs: PathBuf) -> io::Result<Self> {
-        fs::create_dir_all(root)?;
-        for entry in fs::read_dir(root)? {
-            let entry = entry?;
-            if entry.file_name().to_string_lossy().starts_with(PREFIX) {
-                fs::remove_dir_all(entry.path())?;
-            }
+impl Verified {
+    /// Fails if a new machine could not read the Secrets.
+    pub fn require_keys(&self) -> Result<()> {
+        if self.secrets != SecretsCheck::Unreadable {
+            return Ok(());
         }
-        Ok(Self { root: root.canonicalize()?, programs: std::path::absolute(programs)?, turn: Mutex::default() })
+        Err(Reason::SnapshotUnusable.because(format!(
+            "A new machine would not have the key \"{}\" of Secrets in the snapshot: add it to the configuration for \
+             encryption; a running machine or `basalt-backup export --at` may have it",
+            self.key
+        )))
+    }
+}
+
+impl Databases {
+    pub fn new(etcd: Arc<dyn Etcd>) -> Self {
+        Self { etcd, turn: Mutex::default(), snapshot_queue: Mutex::default() }
     }
 
     /// Waits until no other operation runs.
-    pub async fn begin(&self) -> Result<Work<'_>> {
-        let turn = self.turn.lock().await;
-        let private = fs::Permissions::from_mode(0o700);
-        let folder = tempfile::Builder::new().prefix(PREFIX).permissions(private).tempdir_in(&self.root);
-        Ok(Work { folder: folder.map_err(Problem::of_scratch)?, programs: &self.programs, _turn: turn })
+    pub async fn begin(&self, purpose: Purpose) -> Work<'_> {
+        let place = if purpose == Purpose::Backup { Some(self.snapshot_queue.lock().await) } else { None };
+        Work { etcd: &*self.etcd, _turn: self.turn.lock().await, _place: place }
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce(Handle) -> Result<T> + Send + 'static) -> Result<T> {
-    let runtime = Handle::current();
-    tokio::task::spawn_blocking(|| work(runtime)).await.map_err(|error| Reason::InternalError.because(error))?
 }
 
 impl Work<'_> {
-    fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
     /// Stores a snapshot of a member, reads it back, and only then writes its index.
-    pub async fn store(&self, store: &Store, mut member: EtcdClient, subject: Subject) -> Result<Snapshot> {
-        let Subject { time, etcd, kubernetes, nodes, objects } = subject;
-        let (name, revision, started) = (name_of(time), member.revision().await?, std::time::Instant::now());
-        // The member keeps a transaction open while it sends, so a slow store must not delay it.
-        let (mut stream, key, sealed) = (member.snapshot().await?, store.key.clone(), self.path(SEALED));
-        let digest =
-            blocking(move |runtime| archive::seal(|| Ok(runtime.block_on(stream.next_chunk())?), &key, &sealed));
-        let digest = digest.await?;
-        let size = fs::metadata(self.path(SEALED)).map_err(Problem::of_scratch)?.len() as i64;
-        fault::around("store-database", store.files.upload(&format!("{name}{DATABASE}"), &self.path(SEALED))).await?;
+    pub async fn store(&self, store: &Store, members: &Members, subject: Subject) -> Result<Snapshot> {
+        let Subject { time, kubernetes, nodes, objects } = subject;
+        let name = name_of(time);
+        let file = format!("{name}{DATABASE}");
+        let started = std::time::Instant::now();
+        let Uploaded { digest, revision, etcd, size } =
+            fault::around("store-database", self.etcd.upload(members, store, &file)).await?;
         let stored = started.elapsed().as_secs_f64();
         let database = Some(Database { digest, revision, etcd, kubernetes: kubernetes.clone(), nodes });
         store.write_contents(&Contents { origin: store.origin.clone(), time, database, objects }).await?;
 
         let contents = store.read_contents(time).await?;
-        let Verified { revision, secrets, .. } = self.verify(store, &contents, &Objects(&contents.objects)).await?;
-        let index = Snapshot { name, time: Time(time), revision, size, version: kubernetes, secrets };
+        let Verified { revision, secrets, .. } = self.verify(store, &contents, Objects(&contents.objects)).await?;
+        let index = Snapshot { name, time: Time(time), revision, size, version: kubernetes, secrets, defect: None };
         store.write_index(&index).await?;
         let verified = started.elapsed().as_secs_f64();
         tracing::info!(snapshot = index.name, size, stored, verified, "Stored a snapshot.");
@@ -132,69 +117,106 @@ impl Work<'_> {
     }
 
     /// Restores a snapshot from the store and reads it, with the settings and the keys in `objects`.
-    pub async fn verify(&self, store: &Store, contents: &Contents, objects: &Objects<'_>) -> Result<Verified> {
+    pub async fn verify(&self, store: &Store, contents: &Contents, objects: Objects<'_>) -> Result<Verified> {
         let member = Identity { name: "verification".to_owned(), peer: ([127, 0, 0, 1], PEER_PORT).into() };
-        let (mut server, revision) = self.open(store, contents, objects, &member, 0).await?;
-        let (secrets, key) = encryption::check(&mut server.client, objects).await?;
-        server.stop().await?;
-        Ok(Verified { revision, secrets, key })
+        let new = NewCluster { member: &member, token: &member.name, revision: 0 };
+        Ok(self.open(store, contents, objects, new).await?.1)
     }
 
-    /// Makes the data directory of a new member from a snapshot.
+    /// Makes the data of a new Machine from a snapshot, and keeps it under the token of its cluster. `objects` are the
+    /// current ones.
     pub async fn prepare(
         &self,
         store: &Store,
         contents: &Contents,
-        objects: &Objects<'_>,
-        member: &Identity,
-        now: Timestamp,
+        objects: Objects<'_>,
+        new: NewCluster<'_>,
     ) -> Result<()> {
-        let (mut server, _) =
-            self.open(store, contents, objects, member, now.as_second() * REVISIONS_PER_SECOND).await?;
-        server.client.disarm().await?;
+        let NewCluster { member, token, .. } = new;
+        let (mut database, verified) = self.open(store, contents, objects, new).await?;
+        verified.require_keys()?;
+        let prefix = objects.etcd_prefix();
+        let keys = Keys::new(Objects(&contents.objects), objects);
+        rewrite(&mut *database, &prefix, |path, value| keys.renewed(path, value)).await?;
+        pause_own_clusters(&mut *database, &prefix, &contents.origin, &keys).await?;
         // Pools reuse host names. A kubelet adopts the Node with its name, whose provider ID cannot change.
-        server.client.delete(&format!("{}/minions/{}", objects.etcd_prefix(), member.name)).await?;
-        server.client.defragment().await?;
-        server.stop().await
+        database.delete(&format!("{prefix}/minions/{}", member.name)).await?;
+        // It may have CAs that a rotation has dropped. API servers create it again, but never remove one.
+        database.delete(&format!("{prefix}/configmaps/kube-system/extension-apiserver-authentication")).await?;
+        database.keep(token).await
     }
 
-    /// Sends the prepared data directory.
-    pub async fn send(&self, receiver: Receiver) -> Result<()> {
-        let data = self.path(DATA);
-        let failed =
-            |error| Reason::TransferFailed.because(format!("Cannot send the data to the new Machine: {error}"));
-        fault::around("send-data", blocking(move |runtime| receiver.send(&data, &runtime).map_err(failed))).await
-    }
-
-    /// Starts etcd on a snapshot with at least the revision `raised`, and returns its revision.
     async fn open(
         &self,
         store: &Store,
         contents: &Contents,
-        objects: &Objects<'_>,
-        member: &Identity,
-        raised: i64,
-    ) -> Result<(Server, i64)> {
+        objects: Objects<'_>,
+        new: NewCluster<'_>,
+    ) -> Result<(Box<dyn Opened>, Verified)> {
         let file = format!("{}{DATABASE}", name_of(contents.time));
-        let database = contents.database.as_ref().ok_or_else(|| unusable(&file, "is not a snapshot"))?;
-        let release = database.etcd.parse().ok().map(|version: Version| version.minor());
-        let release = release.map(|(major, minor)| self.programs.join(format!("{major}.{minor}")));
-        let release = release.filter(|release| release.is_dir()).ok_or_else(|| {
-            unusable(&file, &format!("is of etcd {}, which this add-on does not have: upgrade it", database.etcd))
-        })?;
-        let (sealed, plain) = (self.path(SEALED), self.path(SNAPSHOT));
-        store.files.download(&file, &sealed).await?;
-        let (key, name, digest) = (store.key.clone(), file.clone(), database.digest.clone());
-        blocking(move |_| archive::unseal(&sealed, &key, &plain, &name, &digest)).await?;
-        fs::remove_file(self.path(SEALED)).map_err(Problem::of_scratch)?;
-        let mut server = Server::start(&release, self.folder.path(), member, raised - database.revision).await?;
-        let (revision, prefix) = (server.client.revision().await?, objects.etcd_prefix());
-        if revision < database.revision.max(raised) {
+        let described = contents.database.as_ref().ok_or_else(|| unusable(&file, "is not a snapshot"))?;
+        let least_revision = described.revision.max(new.revision);
+        let mut database = self.etcd.open(store, &file, described, new).await?;
+        let revision = database.revision().await?;
+        if revision < least_revision {
             return Err(unusable(&file, "has an older revision than its cluster had"));
         }
-        if server.client.get(&format!("{prefix}/namespaces/kube-system")).await?.is_none() {
+        let prefix = objects.etcd_prefix();
+        if database.get(&format!("{prefix}/namespaces/kube-system")).await?.is_none() {
             return Err(unusable(&file, &format!("has no namespace kube-system below the etcd-prefix {prefix}")));
         }
-        Ok((server, revision))
+        let keys = Keys::new(Objects(&contents.objects), objects);
+        let mut verified = Verified { revision, secrets: SecretsCheck::Readable, key: String::new() };
+        let mut keep_worst = |path: &[u8], value: &[u8]| {
+            let result = keys.check(path, value);
+            if let Some(encrypted) = Encrypted::parse(path, value).filter(|_| result > verified.secrets) {
+                verified.secrets = result;
+                verified.key = format!("{} {}", encrypted.provider, encrypted.key);
+            }
+        };
+        database.scan(&format!("{prefix}/secrets"), &mut keep_worst).await?;
+        Ok((database, verified))
+    }
+}
+
+/// Replaces the values below a folder for which `change` returns another one. Only their keys are held in memory.
+async fn rewrite(
+    database: &mut dyn Opened,
+    folder: &str,
+    change: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>> + Sync,
+) -> Result<()> {
+    let mut paths = Vec::new();
+    let mut collect = |path: &[u8], value: &[u8]| {
+        paths.extend(change(path, value).map(|_| String::from_utf8_lossy(path).into_owned()));
+    };
+    database.scan(folder, &mut collect).await?;
+    for path in paths {
+        if let Some(changed) = database.get(&path).await?.and_then(|value| change(path.as_bytes(), &value)) {
+            database.update(&path, &changed).await?;
+        }
+    }
+    Ok(())
+}
+
+/// A cluster that has managed itself returns with its providers and with outdated Machines, which must not act beside the
+/// management cluster that restores it.
+async fn pause_own_clusters(database: &mut dyn Opened, prefix: &str, origin: &Origin, keys: &Keys) -> Result<()> {
+    let folder = format!("{prefix}/cluster.x-k8s.io/clusters");
+    let pause = |path: &[u8], value: &[u8]| {
+        let encrypted = Encrypted::parse(path, value);
+        let plain = encrypted.as_ref().map_or_else(|| Some(value.to_vec()), |value| keys.decrypt(value))?;
+        let mut cluster: Value = serde_json::from_slice(&plain).ok()?;
+        cluster.get_mut("spec")?.as_object_mut()?.insert("paused".to_owned(), true.into());
+        let paused = cluster.to_string().into_bytes();
+        if encrypted.is_some() { keys.encrypt(path, &paused) } else { Some(paused) }
+    };
+    let own = format!("{folder}/{}/{}", origin.namespace, origin.cluster);
+    match database.get(&own).await? {
+        None => Ok(()),
+        Some(value) if pause(own.as_bytes(), &value).is_some() => rewrite(database, &folder, pause).await,
+        Some(_) => Err(Reason::SnapshotUnusable.because(
+            "The cluster has managed itself, and its Clusters cannot be paused in the snapshot because of their \
+             encryption: choose a snapshot from before the move",
+        )),
     }
 }

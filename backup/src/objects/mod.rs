@@ -4,7 +4,10 @@ mod collect;
 mod references;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use kubeadm::encryption;
+use kubeadm::{
+    encryption::{self, Configuration},
+    pki::Purpose,
+};
 use serde_json::Value;
 
 pub use self::{collect::collect, references::GROUPS};
@@ -43,6 +46,20 @@ impl<'a> Objects<'a> {
         arguments.find(|argument| argument["name"] == name)?["value"].as_str()
     }
 
+    fn cluster_name(self) -> &'a str {
+        self.of_kind("Cluster").next().map_or("", |cluster| text(cluster, "/metadata/name"))
+    }
+
+    pub fn has_external_etcd(self) -> bool {
+        self.kubeadm().pointer("/clusterConfiguration/etcd/external").is_some()
+    }
+
+    /// Whether a Secret is missing without which the control plane gets no new Machine.
+    pub fn lacks_certificate(self) -> bool {
+        let is_missing = |purpose: Purpose| self.secret(&purpose.secret_name(self.cluster_name()), "tls.crt").is_none();
+        self.of_kind("KubeadmControlPlane").next().is_some() && Purpose::STACKED.into_iter().any(is_missing)
+    }
+
     /// Returns the prefix of all keys of the API server.
     pub fn etcd_prefix(self) -> String {
         format!("/{}", self.api_server_argument("etcd-prefix").unwrap_or("registry").trim_matches('/'))
@@ -51,11 +68,17 @@ impl<'a> Objects<'a> {
     /// Returns the configurations for encryption that a new machine can get: that in the files of the control plane, and
     /// the Secret of the DCS provider, which chooses the one in use. `None` if it may come from elsewhere, such as the VM
     /// template.
-    pub fn encryption(self) -> Option<Vec<Value>> {
+    pub fn encryption(self) -> Option<Vec<Configuration>> {
         let Some(path) = self.api_server_argument(encryption::FLAG) else { return Some(Vec::new()) };
         let file = items(self.kubeadm(), "/files").find(|file| file["path"] == path);
-        let infrastructure = self.of_kind("DCSCluster").next().filter(|_| path == encryption::PATH);
-        file.or(infrastructure)?;
+        let infrastructure = self.of_kind("DCSCluster").next();
+        let generated = encryption::secret_name(self.cluster_name());
+        let name = infrastructure.and_then(|site| site["spec"]["encryptionProviderConfigRef"]["name"].as_str());
+        let secret = self.secret(name.unwrap_or(&generated), encryption::KEY);
+        let has_secret = path == encryption::PATH && (infrastructure.is_some() || secret.is_some());
+        if file.is_none() && !has_secret {
+            return None;
+        }
         let mut contents = Vec::new();
         if let Some(file) = file {
             let (name, key) = (text(file, "/contentFrom/secret/name"), text(file, "/contentFrom/secret/key"));
@@ -66,12 +89,8 @@ impl<'a> Objects<'a> {
                 _ => return None,
             });
         }
-        if let Some(infrastructure) = infrastructure {
-            let generated = encryption::secret_name(text(self.of_kind("Cluster").next()?, "/metadata/name"));
-            let name = infrastructure["spec"]["encryptionProviderConfigRef"]["name"].as_str();
-            contents.extend(self.secret(name.unwrap_or(&generated), encryption::KEY));
-        }
-        contents.iter().map(|content| serde_saphyr::from_slice(content).ok()).collect()
+        contents.extend(secret.filter(|_| has_secret));
+        contents.iter().map(|content| Configuration::parse(content)).collect()
     }
 
     /// Returns a value that changes with everything but the fields that the API server maintains.
@@ -107,12 +126,22 @@ mod tests {
             .encryption()
         };
         let (path, generated) = (encryption::PATH, "c-encryption-provider");
-        assert_eq!(
-            found(path, json!([{"path": path, "content": "file"}]), generated),
-            Some(vec![json!("file"), json!("secret")])
-        );
-        assert_eq!(found(path, json!([]), generated), Some(vec![json!("secret")]));
-        assert_eq!(found(path, json!([]), "other"), Some(Vec::new()));
-        assert_eq!(found("/in/the/template", json!([]), generated), None);
+        let parsed = |texts: &[&str]| texts.iter().map(|text| Configuration::parse(text.as_bytes())).collect();
+        assert!(found(path, json!([{"path": path, "content": "file"}]), generated) == parsed(&["file", "secret"]));
+        assert!(found(path, json!([]), generated) == parsed(&["secret"]));
+        assert!(found(path, json!([]), "other") == parsed(&[]));
+        assert!(found("/in/the/template", json!([]), generated).is_none());
+    }
+
+    #[test]
+    fn notices_a_missing_certificate() {
+        let secret =
+            |suffix| json!({"kind": "Secret", "metadata": {"name": format!("c-{suffix}")}, "data": {"tls.crt": ""}});
+        let mut objects =
+            vec![json!({"kind": "Cluster", "metadata": {"name": "c"}}), json!({"kind": "KubeadmControlPlane"})];
+        objects.extend(["ca", "etcd", "proxy"].map(secret));
+        assert!(Objects(&objects).lacks_certificate());
+        objects.push(secret("sa"));
+        assert!(!Objects(&objects).lacks_certificate());
     }
 }

@@ -1,6 +1,6 @@
 //! Reads and writes files in a bucket or a directory.
 
-use std::{error::Error, iter, path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, error::Error, iter, path, sync::Arc, time::Duration};
 
 use futures::TryStreamExt;
 use object_store::{
@@ -48,8 +48,13 @@ impl Backend {
             let root = root.display();
             Reason::InvalidSettings.because(format!("The directory {root} does not exist: mount a volume there"))
         })?;
+        Self::in_store(Arc::new(store.with_fsync(true)), folder)
+    }
+
+    /// Uses a directory of any store.
+    pub fn in_store(store: Arc<dyn ObjectStore>, folder: &str) -> Result<Self> {
         let path = if folder == "." { Path::default() } else { parse_path("spec.folder", folder)? };
-        Ok(Self { store: Arc::new(store.with_fsync(true)), path })
+        Ok(Self { store, path })
     }
 
     /// Uses a bucket. The credentials are always static, so no metadata service is called.
@@ -93,11 +98,11 @@ impl Backend {
         self.path.parts().chain([name.into()]).collect()
     }
 
-    /// Returns the names of the files and of the directories in this one.
-    pub async fn list(&self) -> Result<(Vec<String>, Vec<String>)> {
+    /// Returns the sizes of the files in this directory by name, and the names of its directories.
+    pub async fn list(&self) -> Result<(BTreeMap<String, u64>, Vec<String>)> {
         let found = call("list", self.store.list_with_delimiter(Some(&self.path))).await?;
         let name = |path: &Path| path.filename().map(str::to_owned);
-        let files = found.objects.iter().filter_map(|file| name(&file.location)).collect();
+        let files = found.objects.iter().filter_map(|file| Some((name(&file.location)?, file.size))).collect();
         Ok((files, found.common_prefixes.iter().filter_map(name).collect()))
     }
 
@@ -117,6 +122,7 @@ impl Backend {
         Ok(Some(call("read", file.bytes()).await?.into()))
     }
 
+    /// Writes a file.
     pub async fn write(&self, name: &str, content: Vec<u8>) -> Result<()> {
         call("write", self.store.put(&self.file(name), content.into())).await.map(drop)
     }
@@ -190,14 +196,20 @@ async fn call<T>(verb: &str, request: impl Future<Output = object_store::Result<
         Ok(Err(error)) => cause(&error),
         Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
     };
-    let cure = match cause.as_str() {
+    Err(Reason::StoreFailed.because(format!("Cannot {verb} files in the store ({cause}): {}", cure(verb, &cause))))
+}
+
+fn cure(verb: &str, cause: &str) -> &'static str {
+    const HOST_NAME: &str = "set spec.s3.pathStyle to false if the server needs the bucket in its host name";
+    match cause {
+        "VirtualHostDomainRequired" => HOST_NAME,
+        "NoSuchKey" if verb != "read" => HOST_NAME,
         "InvalidAccessKeyId" | "SignatureDoesNotMatch" => "check the credentials and the region",
         "NoSuchBucket" => "create the bucket",
         "AccessDenied" => "check the rights of the credentials, and object locks",
         _ if verb == "write" => "check that the store answers and has free space, or lower spec.keep",
         _ => "check that the store answers and has the files",
-    };
-    Err(Reason::StoreFailed.because(format!("Cannot {verb} files in the store ({cause}): {cure}")))
+    }
 }
 
 /// Returns the innermost error. Of a server's answer only the code is used: the rest may repeat the credentials.
@@ -240,5 +252,12 @@ mod tests {
         assert!(["prod", "/prod/", "./a/b", "."].iter().all(|folder| Backend::folder(root.path(), folder).is_ok()));
         assert!(["..", "a/../../b"].iter().all(|folder| Backend::folder(root.path(), folder).is_err()));
         assert!(Backend::folder(&root.path().join("missing"), "a").err().unwrap().message.contains("mount a volume"));
+    }
+
+    #[test]
+    fn names_the_field_for_servers_that_refuse_the_path_style() {
+        assert!(cure("list", "VirtualHostDomainRequired").contains("pathStyle"));
+        assert!(cure("write", "NoSuchKey").contains("pathStyle"));
+        assert!(!cure("read", "NoSuchKey").contains("pathStyle"));
     }
 }

@@ -4,12 +4,17 @@
 //! files need no signature.
 
 use std::{
+    collections::BTreeMap,
     io::{self, Read, Write},
     iter,
 };
 
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks, stream::StreamWriter};
+use k8s_openapi::ByteString;
 use zeroize::Zeroizing;
+
+/// Entry with the keys in the Secret that `export` writes.
+pub const EXPORTED: &str = "key";
 
 /// The first key encrypts, and all decrypt.
 #[derive(Clone)]
@@ -36,6 +41,20 @@ impl Key {
             None if !lines.is_empty() => Ok(Self { lines }),
             _ => Err("must have lines AGE-SECRET-KEY-… as age-keygen writes them, without a passphrase"),
         }
+    }
+
+    /// Parses the entries of a Secret. After a takeover it has [`EXPORTED`] beside the entry of its manifest, which encrypts.
+    pub fn of_entries(entries: &BTreeMap<String, ByteString>) -> Result<Self, &'static str> {
+        let mut own = entries.iter().filter(|(name, _)| *name != EXPORTED).map(|(_, file)| file);
+        let files = own.next().into_iter().chain(entries.get(EXPORTED));
+        if entries.is_empty() || own.next().is_some() {
+            return Err("must have one entry, the file of age-keygen; several keys are lines of that file");
+        }
+        let mut lines = Zeroizing::new(Vec::new());
+        for file in files {
+            lines.append(&mut Self::parse(&file.0)?.lines);
+        }
+        Ok(Self { lines })
     }
 
     /// Returns a value that changes with the keys.
@@ -91,5 +110,14 @@ pub mod tests {
         for (file, cause) in [(&*public, "public key"), ("# empty\n", "age-keygen"), (&line()[..40], "age-keygen")] {
             assert!(Key::parse(file.as_bytes()).err().unwrap().contains(cause));
         }
+    }
+
+    #[test]
+    fn accepts_the_entry_of_a_manifest_beside_that_of_an_export() {
+        let own = line();
+        let entry = |name: &str, text: &str| (name.to_owned(), ByteString(text.into()));
+        let key = Key::of_entries(&[entry(EXPORTED, &line()), entry("prod.key", &own)].into()).unwrap();
+        assert!(key.lines.len() == 2 && key.lines[0] == own);
+        assert!(Key::of_entries(&[entry("a", &own), entry("b", &line())].into()).is_err());
     }
 }

@@ -8,12 +8,18 @@
 //!   objects/TIME.age              Contents without a snapshot, after each change of the objects
 //! ```
 //!
+//! A rotation of the cluster CA begins another directory; [`history`] finds those that belong together.
+//!
 //! No file is overwritten. A restore trusts only the encrypted files.
 
 mod backend;
+pub mod history;
 pub mod key;
 
-use std::io::{Read, Write};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{Read, Write},
+};
 
 use crypto::pki;
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
@@ -26,10 +32,7 @@ pub use self::{
     backend::{Backend, Credentials},
     key::Key,
 };
-use crate::{
-    problem::{Problem, Reason, Result},
-    schedule::Stored,
-};
+use crate::problem::{Problem, Reason, Result};
 
 const FORMAT: u64 = 1;
 /// Length of the name of a cluster's directory.
@@ -127,44 +130,75 @@ fn decode<T: DeserializeOwned>(file: &str, text: &[u8]) -> Result<T> {
     }
 }
 
+/// The snapshots in a directory, by their times.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    /// Those that have all files.
+    pub indexed: BTreeMap<Timestamp, Sizes>,
+    /// Those that lack one.
+    pub incomplete: BTreeSet<Timestamp>,
+}
+
+/// Sizes of the files of a snapshot in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sizes {
+    pub database: u64,
+    pub contents: u64,
+    pub index: u64,
+}
+
 /// The directory of a cluster, with its keys.
 #[derive(Clone)]
 pub struct Store {
+    /// Its files.
     pub files: Backend,
-    pub key: Key,
-    pub origin: Origin,
+    pub(crate) key: Key,
+    pub(crate) origin: Origin,
+    root: Backend,
 }
 
 impl Store {
-    pub fn new(root: &Backend, key: Key, origin: Origin) -> Self {
-        Self { files: root.below(&origin.namespace).below(&origin.cluster).below(&origin.authority), key, origin }
+    pub(crate) fn new(root: &Backend, key: Key, origin: Origin) -> Self {
+        Self {
+            files: root.below(&origin.namespace).below(&origin.cluster).below(&origin.authority),
+            key,
+            origin,
+            root: root.clone(),
+        }
     }
 
     /// Lists the snapshots. Files with other names are ignored, and never deleted.
-    pub async fn list(&self) -> Result<Stored> {
+    pub(crate) async fn list(&self) -> Result<Stored> {
         let (files, _) = self.files.list().await?;
-        let with = |suffix| files.iter().filter_map(move |file| time_of(file.strip_suffix(suffix)?));
-        let mut stored = Stored { verified: with(INDEX).collect(), unverified: with(DATABASE).collect() };
-        // An index whose database was deleted by others describes nothing.
-        stored.verified.retain(|time| stored.unverified.contains(time) && with(CONTENTS).any(|other| other == *time));
-        stored.unverified.extend(with(CONTENTS).chain(with(INDEX)));
-        stored.unverified.retain(|time| !stored.verified.contains(time));
+        let times = files.keys().filter_map(|file| {
+            [INDEX, DATABASE, CONTENTS].into_iter().find_map(|suffix| time_of(file.strip_suffix(suffix)?))
+        });
+        let mut stored = Stored::default();
+        for time in times {
+            let size = |suffix| files.get(&format!("{}{suffix}", name_of(time))).copied();
+            match [DATABASE, CONTENTS, INDEX].map(size) {
+                [Some(database), Some(contents), Some(index)] => {
+                    stored.indexed.insert(time, Sizes { database, contents, index });
+                }
+                _ => _ = stored.incomplete.insert(time),
+            }
+        }
         Ok(stored)
     }
 
-    pub async fn read_index(&self, time: Timestamp) -> Result<Snapshot> {
+    pub(crate) async fn read_index(&self, time: Timestamp) -> Result<Snapshot> {
         let file = format!("{}{INDEX}", name_of(time));
         let text = self.files.read(&file, MAX_SIZE).await?.unwrap_or_default();
         let index: Snapshot = decode(&file, &text)?;
         if index.time.0 == time && index.name == name_of(time) { Ok(index) } else { Err(unusable(&file, DAMAGED)) }
     }
 
-    pub async fn write_index(&self, index: &Snapshot) -> Result<()> {
+    pub(crate) async fn write_index(&self, index: &Snapshot) -> Result<()> {
         fault::around("store-index", self.files.write(&format!("{}{INDEX}", index.name), encode(index))).await
     }
 
     /// Deletes a snapshot, its index first.
-    pub async fn delete(&self, time: Timestamp) -> Result<()> {
+    pub(crate) async fn delete(&self, time: Timestamp) -> Result<()> {
         for suffix in [INDEX, DATABASE, CONTENTS] {
             fault::around("delete-snapshot", self.files.delete(&format!("{}{suffix}", name_of(time)))).await?;
         }
@@ -172,36 +206,39 @@ impl Store {
     }
 
     /// Reads the contents of a snapshot.
-    pub async fn read_contents(&self, time: Timestamp) -> Result<Contents> {
+    pub(crate) async fn read_contents(&self, time: Timestamp) -> Result<Contents> {
         self.open(&self.files, CONTENTS, time).await
     }
 
     /// Writes the contents of a snapshot.
-    pub async fn write_contents(&self, contents: &Contents) -> Result<()> {
+    pub(crate) async fn write_contents(&self, contents: &Contents) -> Result<()> {
         let file = format!("{}{CONTENTS}", name_of(contents.time));
         fault::around("store-contents", self.files.write(&file, self.seal(contents)?)).await
     }
 
     /// Returns the times of the contents without a snapshot, newest first.
-    pub async fn list_objects(&self) -> Result<Vec<Timestamp>> {
+    pub(crate) async fn list_objects(&self) -> Result<Vec<Timestamp>> {
         let (files, _) = self.files.below(OBJECTS.0).list().await?;
-        let mut times: Vec<_> = files.iter().filter_map(|file| time_of(file.strip_suffix(OBJECTS.1)?)).collect();
+        let mut times: Vec<_> = files.keys().filter_map(|file| time_of(file.strip_suffix(OBJECTS.1)?)).collect();
         times.sort_by(|one, other| other.cmp(one));
         Ok(times)
     }
 
     /// Reads contents without a snapshot.
-    pub async fn read_objects(&self, time: Timestamp) -> Result<Contents> {
+    pub(crate) async fn read_objects(&self, time: Timestamp) -> Result<Contents> {
         self.open(&self.files.below(OBJECTS.0), OBJECTS.1, time).await
     }
 
     /// Writes contents without a snapshot, and deletes the oldest.
-    pub async fn write_objects(&self, contents: &Contents) -> Result<()> {
+    pub(crate) async fn write_objects(&self, contents: &Contents) -> Result<()> {
         let (files, name) = (self.files.below(OBJECTS.0), |time| format!("{}{}", name_of(time), OBJECTS.1));
         fault::around("store-objects", files.write(&name(contents.time), self.seal(contents)?)).await?;
         let earlier = self.list_objects().await?.into_iter().filter(|time| *time <= contents.time);
-        for time in earlier.skip(KEPT_OBJECTS) {
-            fault::around("delete-objects", files.delete(&name(time))).await?;
+        // A store may lock its newer files, which must not keep the older ones.
+        for time in earlier.skip(KEPT_OBJECTS).collect::<Vec<_>>().into_iter().rev() {
+            if let Err(problem) = fault::around("delete-objects", files.delete(&name(time))).await {
+                tracing::warn!(%problem, "Cannot delete earlier objects.");
+            }
         }
         Ok(())
     }

@@ -45,6 +45,9 @@ pub const SKIP_REMEDIATION: &str = "cluster.x-k8s.io/skip-remediation";
 /// Annotation of a Machine or its infrastructure, from the published DCS provider. With the value `true`, the VM keeps
 /// running and its address remains in use when the Machine is deleted.
 pub const RETAIN_VM: &str = "cpaas.io/retain-vm";
+/// Annotation on a Machine whose deletion cannot end because its host has failed. A person vouches that its VM never starts
+/// again, so no operation waits for it.
+pub const ASSUMED_OFF: &str = "operations.cluster.x-k8s.io/assumed-off";
 /// Annotation on Machines that are deleted without draining their Node.
 pub const EXCLUDE_DRAINING: &str = "machine.cluster.x-k8s.io/exclude-node-draining";
 /// Annotation on Machines that are deleted without waiting for the volumes of their Node.

@@ -414,6 +414,14 @@ impl Machine {
         self.is_deleting() && stage.is_some_and(|stage| later.contains(&stage.reason.as_str()))
     }
 
+    /// Whether only the deletion of its VM remains, and a person has vouched that this VM never starts again.
+    pub fn is_assumed_off(&self) -> bool {
+        let annotations = || self.metadata.annotations.iter().flatten().map(|(name, _)| name);
+        self.is_deleting()
+            && annotations().any(|name| name == crate::labels::ASSUMED_OFF)
+            && !annotations().any(|name| name.starts_with(crate::labels::PRE_TERMINATE_HOOK))
+    }
+
     /// Returns whether the machine belongs to the control plane.
     pub fn is_control_plane(&self) -> bool {
         self.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(crate::labels::CONTROL_PLANE))

@@ -1,4 +1,5 @@
-//! Certificates, private keys and random numbers. It performs no I/O.
+//! Certificates, private keys, ciphers and random numbers. It performs no I/O.
 
+pub mod aes;
 pub mod pki;
 pub mod random;

@@ -73,10 +73,13 @@ impl EtcdClient {
         let alarms = self.maintenance.alarm(AlarmRequest::default()).await;
         let alarms = alarms.map_err(|status| self.refused("Alarm", &status))?.into_inner().alarms;
         let mut members = self.members().await?;
+        // A caller that knows only an address does not know the name.
+        let named = members.iter().find(|member| member.name == self.node).map(|member| member.id);
+        let own = named.or(status.header.map(|header| header.member_id));
         for member in &mut members {
             let raised = alarms.iter().filter(|alarm| alarm.member_id == member.id);
             member.alarms = raised.filter_map(|alarm| from_alarm_code(alarm.alarm)).collect();
-            if member.name == self.node {
+            if Some(member.id) == own {
                 member.version.clone_from(&status.version);
             }
         }

@@ -5,8 +5,8 @@ use tonic::{Status, Streaming};
 use crate::{
     Error, EtcdClient,
     api::{
-        AlarmRequest, DefragmentRequest, DeleteRangeRequest, RangeRequest, SnapshotRequest, SnapshotResponse,
-        alarm_request::AlarmAction,
+        AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest,
+        SnapshotRequest, SnapshotResponse, alarm_request::AlarmAction,
     },
 };
 
@@ -64,6 +64,27 @@ impl EtcdClient {
             let Some(last) = page.last() else { return Ok(()) };
             key = [&last.key[..], &[0]].concat();
         }
+    }
+
+    /// Sets the value of a key.
+    pub async fn put(&mut self, key: &str, value: &[u8]) -> Result<(), Error> {
+        self.write(PutRequest { key: key.into(), value: value.to_vec(), ignore_lease: false }).await
+    }
+
+    /// Changes the value of an existing key, which keeps its lease.
+    pub async fn update(&mut self, key: &str, value: &[u8]) -> Result<(), Error> {
+        self.write(PutRequest { key: key.into(), value: value.to_vec(), ignore_lease: true }).await
+    }
+
+    async fn write(&mut self, request: PutRequest) -> Result<(), Error> {
+        self.kv.put(request).await.map(drop).map_err(|status| self.refused("Put", &status))
+    }
+
+    /// Removes all earlier revisions, and waits until they have left the database. Fails without a write since the last
+    /// compaction.
+    pub async fn compact(&mut self) -> Result<(), Error> {
+        let request = CompactionRequest { revision: self.revision().await?, physical: true };
+        self.kv.compact(request).await.map(drop).map_err(|status| self.refused("Compact", &status))
     }
 
     /// Deletes a key. Succeeds if it does not exist.

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 
 use crate::{
     CLIENT_PORT, ConnectOptions, Error, EtcdClient, EtcdClusterView, EtcdTimeouts, PEER_PORT,
-    api::{AlarmRequest, AlarmType, MemberAddRequest, PutRequest, alarm_request::AlarmAction},
+    api::{AlarmRequest, AlarmType, MemberAddRequest, alarm_request::AlarmAction},
     client_config, issue_client, peer,
 };
 
@@ -181,12 +181,6 @@ pub async fn eventually<T, E: std::fmt::Display>(mut attempt: impl AsyncFnMut() 
 }
 
 impl EtcdClient {
-    /// Writes a value.
-    pub async fn put(&mut self, key: &str, value: &[u8]) -> Result<(), Error> {
-        let written = self.kv.put(PutRequest { key: key.into(), value: value.to_vec() }).await;
-        written.map(drop).map_err(|status| self.refused("Put", &status))
-    }
-
     /// Adds a member.
     pub async fn add(&mut self, address: Ipv4Addr, is_learner: bool) -> Result<(), Error> {
         let request = MemberAddRequest { peer_ur_ls: vec![format!("https://{address}:{PEER_PORT}")], is_learner };

@@ -4,7 +4,8 @@
 set -euo pipefail
 config=$1 pki=$2 data=$3 restore=$4 port=$5
 
-if [ -e "$data/member/$restore" ]; then
+# The marker in the data alone may be that of an earlier machine with the same persistent disk.
+if [ -e "$data/member/$restore" ] && [ -e "$pki/etcd/$restore" ]; then
     exit 0
 fi
 for program in openssl sha256sum tar timeout; do
@@ -19,8 +20,15 @@ chmod 700 "$data"
 cd "$data"
 # A persistent disk has the data of an earlier machine.
 if [ -e member ]; then
-    mv member "member.before-$restore"
+    earlier=member.before-$restore
+    while [ -e "$earlier" ]; do
+        earlier=$earlier.next
+    done
+    mv member "$earlier"
+    sync --file-system .
 fi
+touch "$pki/etcd/$restore"
+sync --file-system "$pki"
 
 echo "receive-etcd: waiting for the data at port $port"
 while true; do

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Condition: a snapshot that is younger than two intervals exists.
+/// Condition: a whole snapshot that is younger than two intervals exists.
 pub const CURRENT: &str = "BackupCurrent";
 /// Condition: the store has the current objects of the cluster.
 pub const OBJECTS_STORED: &str = "ObjectsStored";
@@ -115,7 +115,7 @@ pub struct EtcdBackupStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// A verified snapshot.
+/// A snapshot in the store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Snapshot {
     /// Name for spec.snapshot of an `EtcdRestore`.
@@ -131,6 +131,50 @@ pub struct Snapshot {
     /// Whether a new control plane machine would have the keys of the encrypted Secrets: Readable, Unreadable, or
     /// `NotChecked` if the configuration is not known or has other providers than aescbc and aesgcm.
     pub secrets: SecretsCheck,
+    /// Why it cannot be restored whole: the encryption key or another Secret of the cluster was missing when it was taken,
+    /// a file is damaged or needs another key of the backup, or the cluster has a version that cannot use it. Absent if it can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defect: Option<Defect>,
+}
+
+/// Why a snapshot cannot be restored whole. Programs read the values of later releases as Other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[allow(missing_docs)]
+pub enum Defect {
+    EncryptionKeyMissing,
+    SecretMissing,
+    FileUnusable,
+    VersionSkew,
+    #[serde(other)]
+    Other,
+}
+
+impl Defect {
+    /// Returns cause and cure.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::EncryptionKeyMissing => {
+                "it lacks the key of its Secrets: copy the configuration for encryption from a running machine, as the \
+                 runbook \"Lost encryption key\" describes"
+            }
+            Self::SecretMissing => "it lacks a Secret with a CA or key of the cluster: restore that Secret",
+            Self::FileUnusable => "a file is damaged, or needs a key that the Secret of spec.keySecretName lacks",
+            Self::VersionSkew => "it is neither of the cluster's minor version of Kubernetes nor of the one before",
+            Self::Other => "a newer add-on has found a defect: upgrade this program to read it",
+        }
+    }
+}
+
+impl Snapshot {
+    /// Returns why it cannot be restored whole. Earlier add-ons report that only in `secrets`.
+    pub fn known_defect(&self) -> Option<Defect> {
+        self.defect.or((self.secrets == SecretsCheck::Unreadable).then_some(Defect::EncryptionKeyMissing))
+    }
+
+    /// Whether it can be restored whole.
+    pub fn is_whole(&self) -> bool {
+        self.known_defect().is_none()
+    }
 }
 
 /// Result of decrypting Secrets, from best to worst.
@@ -152,6 +196,11 @@ impl EtcdBackup {
     /// Returns the snapshots in the status, newest first.
     pub fn snapshots(&self) -> &[Snapshot] {
         self.status.as_ref().map(|status| status.snapshots.as_slice()).unwrap_or_default()
+    }
+
+    /// Returns the newest snapshot that can be restored whole.
+    pub fn newest_whole(&self) -> Option<&Snapshot> {
+        self.snapshots().iter().find(|snapshot| snapshot.is_whole())
     }
 
     /// Returns the conditions.

@@ -3,6 +3,7 @@
 //! [`CredentialRotation`]. No I/O.
 
 pub mod backup;
+pub mod concurrency;
 pub mod record;
 pub mod restore;
 pub mod rotation;

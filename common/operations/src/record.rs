@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{
     EtcdRestore,
+    concurrency::Operation,
     restore::{Phase, Plan},
 };
 
@@ -40,6 +41,10 @@ pub struct Progress {
     /// Addresses of the Machines at the time of the confirmation.
     #[serde(default)]
     pub addresses: BTreeMap<String, Vec<IpAddr>>,
+    /// Workers without a Node in the restored cluster. They are listed when it serves again, which releases the control
+    /// plane. At the end, these are the workers that were kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workers: Option<Vec<String>>,
 }
 
 /// What the add-on has found and done.
@@ -61,6 +66,14 @@ pub struct Source {
     /// Name of the snapshot of the data that the restore replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub safety_snapshot: Option<String>,
+    /// Fingerprints of the encryption keys that the new Machine gets. Add-ons that prepare the data only in `Loading` write
+    /// neither this field nor the next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<String>>,
+    /// [`Progress::since`] of the last phase in which the add-on had the prepared data, and the receiver answered. Absent
+    /// while the data is not at hand.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ready_in: Option<Timestamp>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -71,9 +84,21 @@ struct Envelope<T> {
 }
 
 impl EtcdRestore {
-    /// Returns the progress, or `None` before the confirmation.
+    /// Returns the annotation of a record that is damaged or has a newer format. Such a restore must not continue.
+    pub fn unreadable_record(&self) -> Option<&'static str> {
+        let records =
+            [(PROGRESS, self.read::<Progress>(PROGRESS).is_some()), (SOURCE, self.read::<Source>(SOURCE).is_some())];
+        let unreadable = records.into_iter().find(|(name, is_read)| !is_read && self.annotations().contains_key(*name));
+        unreadable.map(|(name, _)| name)
+    }
+
+    /// Returns the progress; `None` before the confirmation, and with an [unreadable record](Self::unreadable_record).
     pub fn progress(&self) -> Option<Progress> {
-        let (progress, is_own): (Progress, _) = self.read(PROGRESS)?;
+        let (mut progress, is_own): (Progress, _) = self.read(PROGRESS)?;
+        // The cluster serves, so a copy must not ask to restore it again. It deletes no worker either.
+        if !is_own && progress.workers.is_some() {
+            progress.phase = Phase::Completed;
+        }
         (is_own || progress.phase.is_final()).then_some(progress)
     }
 
@@ -82,9 +107,15 @@ impl EtcdRestore {
         self.progress().map_or(Phase::Planning, |progress| progress.phase)
     }
 
-    /// Whether the restore was confirmed and has not ended.
+    /// Whether the restore was confirmed and has not ended, or may have been.
     pub fn is_running(&self) -> bool {
-        self.progress().is_some_and(|progress| !progress.phase.is_final())
+        self.progress().is_some_and(|progress| !progress.phase.is_final()) || self.unreadable_record() == Some(PROGRESS)
+    }
+
+    /// Returns the operation from the confirmation until the cluster serves again.
+    pub fn running_operation(&self) -> Option<Operation> {
+        let serves = self.progress().is_some_and(|progress| progress.workers.is_some());
+        (self.is_running() && !serves).then(|| self.spec.operation())
     }
 
     /// Returns what the add-on has recorded.
@@ -130,5 +161,15 @@ mod tests {
         assert_eq!(restore("first", STORED).progress().unwrap().survivors["a"], u64::MAX);
         assert_eq!(restore("copy", STORED).phase(), Phase::Planning);
         assert_eq!(restore("copy", &STORED.replace("Fencing", "Completed")).phase(), Phase::Completed);
+    }
+
+    #[test]
+    fn takes_no_damaged_or_newer_record_for_none() {
+        assert_eq!(restore("first", STORED).unreadable_record(), None);
+        for record in [&STORED[..40], &STORED.replace(r#""version":1"#, r#""version":2"#)] {
+            let restore = restore("first", record);
+            assert_eq!(restore.unreadable_record(), Some(PROGRESS));
+            assert_eq!(restore.running_operation(), Some(Operation::Repair));
+        }
     }
 }

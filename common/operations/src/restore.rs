@@ -7,6 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::concurrency::Operation;
+
 /// Condition: what the add-on does with the snapshot. It is unknown while it works, and false after a failure.
 pub const SNAPSHOT_READY: &str = "SnapshotReady";
 
@@ -58,6 +60,19 @@ pub struct EtcdRestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub confirm: Option<String>,
+}
+
+impl EtcdRestoreSpec {
+    /// Returns whether it asks for a restore or for a repair.
+    pub fn operation(&self) -> Operation {
+        if self.snapshot.is_some() { Operation::Restore } else { Operation::Repair }
+    }
+}
+
+/// Whether a machine with the minor version `target` of Kubernetes or etcd can start on data of the version `stored`.
+pub fn accepts_data_of(target: (u64, u64), stored: &str) -> bool {
+    let stored = stored.parse().ok().map(|version: cluster_api::version::Version| version.minor());
+    stored.is_some_and(|(major, minor)| major == target.0 && (minor..=minor + 1).contains(&target.1))
 }
 
 /// Plan and progress.
@@ -122,6 +137,32 @@ pub struct Plan {
     /// Whether a snapshot of the current data is taken before Machines are deleted.
     #[serde(default)]
     pub safety_snapshot: bool,
+    /// What to consider before the confirmation. A change of these does not change the ID.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+/// Something to consider before a plan is confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Warning {
+    /// Its kind, for programs.
+    pub reason: WarningReason,
+    /// The objects that it concerns, and what to do.
+    pub message: String,
+}
+
+/// Kinds of warnings. Programs read those of later releases as Other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[allow(missing_docs)]
+pub enum WarningReason {
+    RepairKeepsNewerData,
+    MachinePoweredOff,
+    NoFreeAddress,
+    LoadBalancerNotChecked,
+    WorkersKept,
+    NoSuccessor,
+    #[serde(other)]
+    Other,
 }
 
 impl EtcdRestore {

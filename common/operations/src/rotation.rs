@@ -180,6 +180,11 @@ impl CredentialRotation {
         self.ready().filter(|ready| ![reason::COMPLETED, reason::ABORTED].contains(&ready.reason.as_str()))
     }
 
+    /// Returns the stage of a rotation that has started and not ended.
+    pub fn running_stage(&self) -> Option<Stage> {
+        self.status.as_ref().filter(|status| status.step != Some(Step::Done))?.stage
+    }
+
     /// Returns the CRD.
     pub fn definition() -> Value {
         Definition::new(&Self::crd()).contracts(&[]).into_value()

@@ -147,6 +147,12 @@ rules:
   verbs:
   - get
 - apiGroups:
+  - ""
+  resources:
+  - nodes
+  verbs:
+  - get
+- apiGroups:
   - operations.cluster.x-k8s.io
   resources:
   - etcdbackups
@@ -158,7 +164,6 @@ rules:
   resources:
   - machinedeployments
   verbs:
-  - get
   - list
   - patch
 - apiGroups:

@@ -20,6 +20,21 @@ webhooks:
     operations: [CREATE, UPDATE]
     resources: [kubeadmcontrolplanes]
   sideEffects: None
+- name: default.etcdrestore.operations.cluster.x-k8s.io
+  admissionReviewVersions: [v1]
+  clientConfig:
+    service:
+      name: capi-kubeadm-control-plane-webhook-service
+      namespace: capi-kubeadm-control-plane-system
+      path: /mutate-operations-cluster-x-k8s-io-v1alpha1-etcdrestore
+  failurePolicy: Fail
+  matchPolicy: Equivalent
+  rules:
+  - apiGroups: [operations.cluster.x-k8s.io]
+    apiVersions: [v1alpha1]
+    operations: [UPDATE]
+    resources: [etcdrestores]
+  sideEffects: None
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration

@@ -284,9 +284,11 @@ pub fn roles() -> Vec<Value> {
         // In-place updates call the runtime extensions that select the namespace.
         rule(&["runtime.cluster.x-k8s.io"], &["extensionconfigs"], &["list"]),
         rule(&[""], &["namespaces"], &["get"]),
+        // A restore refuses the cluster whose Nodes are those of the management cluster.
+        rule(&[""], &["nodes"], &["get"]),
         // A rotation requests snapshots, and checks and requests rollouts of workers.
         rule(&[operations::GROUP], &["etcdbackups"], &["list", "patch"]),
-        rule(&["cluster.x-k8s.io"], &["machinedeployments"], &["get", "list", "patch"]),
+        rule(&["cluster.x-k8s.io"], &["machinedeployments"], &["list", "patch"]),
         rule(&["bootstrap.cluster.x-k8s.io"], &["kubeadmconfigtemplates"], &["get"]),
     ];
     let label = BTreeMap::from([("kubeadm.controlplane.cluster.x-k8s.io/aggregate-to-manager", "true")]);

@@ -1,9 +1,9 @@
 //! Desired state of a control plane: its spec with defaults filled in and strings parsed.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_api::{
-    v1beta2::{Cluster, ContractReference, MachineDeletionSpec, MachineTaint, ReadinessGate},
+    v1beta2::{Cluster, ContractReference, Machine, MachineDeletionSpec, MachineTaint, ReadinessGate},
     version::Version,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -16,6 +16,7 @@ use crate::api::{
     v1beta2::{KubeadmControlPlane, Remediation},
     validation::has_external_etcd,
 };
+use crate::replacement::control_plane::Subject;
 
 /// Desired state of a control plane.
 #[derive(Clone, Debug)]
@@ -66,6 +67,11 @@ pub struct DesiredState {
 pub const DEFAULT_NAMING: &str = "{{ .kubeadmControlPlane.name }}-{{ .random }}";
 
 impl DesiredState {
+    /// Returns what the next Machine beside these depends on.
+    pub fn subject<'a>(&'a self, cluster: &'a Cluster, machines: &'a [Arc<Machine>]) -> Subject<'a> {
+        Subject { cluster, config: &self.config, template: &self.infrastructure, machines }
+    }
+
     /// Returns the desired state of a control plane and its Cluster.
     pub fn of(control_plane: &KubeadmControlPlane, cluster: &Cluster) -> Self {
         let spec = &control_plane.spec;

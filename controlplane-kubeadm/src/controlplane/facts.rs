@@ -10,6 +10,7 @@ use cluster_api::{
 use etcd::Minor;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use operations::concurrency::Operation;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -48,6 +49,14 @@ pub struct Facts {
     pub failure_domains: Vec<String>,
     /// The control plane's Machines, sorted by name.
     pub machines: Vec<MachineFact>,
+    /// Names of further Machines, whose VMs never start again and which nothing waits for.
+    pub assumed_off: Vec<String>,
+    /// The restore, repair or stage of a rotation that runs.
+    pub running: Vec<Operation>,
+    /// The new Machine of a restore that has yet to delete the others. It is not part of their etcd.
+    pub receiver: Option<String>,
+    /// Why no new Machine could start, with the cure. It is only read for a step that depends on it.
+    pub successor_obstacle: Option<String>,
     /// State of etcd.
     pub etcd: EtcdState,
     /// Control plane Nodes; `Err` is the reason why they could not be read.
@@ -253,6 +262,13 @@ pub struct RemediationLimits {
 }
 
 impl Facts {
+    /// Returns the facts of the Machines that share one etcd.
+    pub fn without_receiver(&self) -> Self {
+        let mut facts = self.clone();
+        facts.machines.retain(|machine| self.receiver.as_ref() != Some(&machine.name));
+        facts
+    }
+
     /// Whether etcd runs on the control plane's Machines.
     pub fn managed_etcd(&self) -> bool {
         self.etcd.is_managed()

@@ -11,10 +11,9 @@ mod in_place;
 mod objects;
 mod observe;
 mod requeue;
-mod restore;
+pub mod restore;
 mod scale_up;
 mod status;
-mod unattended;
 mod unwatched;
 mod watches;
 
@@ -22,7 +21,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions::{ConditionUpdate, Status},
-    labels::CLUSTER_NAME,
+    labels::{CLUSTER_NAME, DELETE_FOR_MOVE},
     owner, paused,
     v1beta2::{Cluster, GROUP},
 };
@@ -37,12 +36,8 @@ use parking_lot::Mutex;
 
 pub use self::{act::EFFECTS, status::events::EVENTS};
 use self::{
-    act::{
-        Actor,
-        secrets::{self, ClusterSecrets},
-    },
-    decide::{Step, delete::DeletionStep},
-    facts::MachineFact,
+    act::{Actor, secrets::ClusterSecrets},
+    decide::delete::DeletionStep,
     observe::{ClusterReadiness, ManagementState},
     requeue::{DELETION_POLL, REQUEUE_AFTER_STEP},
     scale_up::ScaleUp,
@@ -55,11 +50,9 @@ pub(crate) use self::{
     watches::register,
 };
 use crate::{
-    api::{
-        names::{FINALIZER, condition::CERTIFICATES},
-        v1beta2::KubeadmControlPlane,
-    },
+    api::{names::FINALIZER, v1beta2::KubeadmControlPlane},
     external_objects::{ExternalObjects, machine_pools},
+    replacement::Replacer,
     workload::{MachineConnector, WorkloadWatcher},
 };
 
@@ -79,6 +72,7 @@ pub struct Settings {
 struct ControlPlaneReconciler {
     caches: Caches,
     actor: Actor,
+    replacer: Replacer,
     external_objects: Arc<ExternalObjects>,
     rechecks: Rechecks,
     status_delay: StatusDelay,
@@ -114,6 +108,8 @@ struct RetainedState {
     without_etcd: HashMap<String, Timestamp>,
     /// Since when each reconcile has found a problem, without a new read of the Secrets.
     problem_since: Option<Duration>,
+    /// Digest of what users can change in the control plane, as of the last reconcile.
+    edits: Option<u64>,
     /// What was read of its certificates.
     certificates: expiry::Readings,
     /// The Cluster for which metrics are exported.
@@ -162,7 +158,7 @@ impl ControlPlaneReconciler {
         let failure = result.as_ref().err().filter(|error| error.category != ErrorCategory::Conflict);
         report.failure = failure.map(ToString::to_string).or_else(|| report.add_ons.clone());
         let has_problem = failure.is_some() || report.is_unreadable || report.expiring.is_some();
-        let next_read = self.plan_next_read(key, has_problem);
+        let next_read = self.plan_next_read(key, &observed, has_problem);
         let completed = report.deletion == Some(DeletionStep::Completed);
         let written = if completed { Ok(None) } else { self.write_status(&observed, &report, result.is_ok()).await };
         self.emit_events(&observed, events::collect(&report, result.as_ref().err())).await;
@@ -184,35 +180,10 @@ impl ControlPlaneReconciler {
         observed: &ManagementState,
         report: &mut ReconcileReport,
     ) -> Result<Outcome, ReconcileError> {
-        self.actor.set_template_owner(observed).await?;
-        if !observed.cluster.is_infrastructure_provisioned() {
-            let message = "Waiting for Cluster status.initialization.infrastructureProvisioned to be true";
-            report.set_health_unknown(observed, message);
+        if !self.prepare(observed, report).await? {
             return Ok(Outcome::AwaitChange);
         }
-        let server = observed.desired.endpoint.as_ref().map(|endpoint| format!("https://{endpoint}"));
-        let (certificates, kubeconfig) =
-            self.secrets.ensure(&observed.desired, observed.certificates_in_use, server.as_deref()).await;
-        report.certificates = match certificates {
-            Ok(condition) => condition,
-            Err(error) => {
-                report.certificates = secrets::unknown(&error);
-                return Err(error);
-            }
-        };
-        let wrong = observed.rotation.as_deref().and_then(operations::CredentialRotation::ready);
-        if let Some(wrong) = wrong.filter(|ready| ready.reason == operations::rotation::reason::CREDENTIALS_WRONG) {
-            report.certificates = ConditionUpdate::new(CERTIFICATES, false, "NotAvailable", &wrong.message);
-        }
-        if server.is_none() {
-            report.set_health_unknown(observed, "Waiting for Cluster spec.controlPlaneEndpoint to be set");
-            return Ok(Outcome::AwaitChange);
-        }
-        kubeconfig?;
-        // A restore changes the Machines that it deletes.
-        if !observed.restores.iter().any(|restore| restore.is_running()) {
-            self.actor.sync_machines(observed).await?;
-        }
+
         let inspection = self.inspect_workload(key, observed).await?;
         let readiness = ClusterReadiness {
             initialized: inspection.initialized,
@@ -221,40 +192,19 @@ impl ControlPlaneReconciler {
         report.add_inspection(observed, &inspection, readiness, self.random.below(u64::MAX));
         report.facts.updates_in_place = self.extensions.is_some();
         report.expiring = self.check_expiry(key, observed).await?;
-        let restores = self.reconcile_restores(key, observed, &inspection, report).await?;
-        if report.restoring.is_some() {
-            return Ok(Outcome::AwaitChange.requeue_within(restores));
-        }
+        self.observe_successor(observed, &mut report.facts).await?;
+        let restores = self.observe_restores(key, observed, &inspection, &report.facts).await;
+
+        let of_restores = restore::decide(&report.facts, restores);
+        report.facts.running.extend(of_restores.iter().filter_map(restore::Decision::starts));
         let decision = match (&inspection.workload, inspection.initialized) {
             (Err(reason), true) => decide::next_while_unreachable(&report.facts, reason),
             _ => decide::next(&report.facts),
         };
         report.add_decision(&decision);
-        let is_annotated = self.update_annotations(observed, &report.facts, &decision).await?;
-        // After a move to another management cluster, the record of a certificate is all that shows that a Machine may
-        // hold the cluster's data. One Machine needs it at once, the others get it when the control plane is complete.
-        let is_recorded = |machine: &MachineFact| machine.deleting.is_none() && machine.has_served;
-        if decision.next != Ok(Step::Maintain) && !report.facts.machines.iter().any(is_recorded) {
-            self.record_certificate_expiry(observed, &inspection).await?;
-        }
-        if is_annotated && matches!(decision.next, Ok(Step::Create { .. })) {
-            // A creation reads the annotations, and records its intent on the current version of the control plane.
-            return Ok(Outcome::Requeue(REQUEUE_AFTER_STEP));
-        }
-        let performed = self.perform_step(key, observed, &inspection, report, &decision).await;
-        if let (Err(error), Ok(Step::Remediate { record, .. })) = (&performed, &decision.next) {
-            report.owner_remediated.remove(&record.machine);
-            if error.category != ErrorCategory::Conflict {
-                let failed = decide::remediate::deletion_failed(&error.to_string());
-                report.owner_remediated.insert(record.machine.clone(), Some(failed));
-            }
-        }
-        if let (Ok(Step::Maintain), Ok(_), Some(client)) = (&decision.next, &inspection.workload, &inspection.client)
-            && self.read_kubelets_if_due(key, observed, client).await?
-        {
-            report.expiring = self.check_expiry(key, observed).await?;
-        }
-        Ok(self.limit_requeue_delay(key, observed, &inspection, report, performed?).requeue_within(restores))
+
+        let poll = self.act_on_restores(observed, &inspection, report, of_restores).await?;
+        Ok(self.act(key, observed, &inspection, report, &decision).await?.requeue_within(poll))
     }
 
     /// Deletes the Machines of a control plane that is being deleted.
@@ -306,7 +256,10 @@ impl Reconciler for ControlPlaneReconciler {
         let Some(cluster) = self.caches.clusters.get(&cluster_key) else {
             return Err(ReconcileError::transient(format!("Cluster {cluster_key} is not in the cache yet")));
         };
-        if !deleting && !control_plane.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
+        // `clusterctl move` removes the finalizer just before it deletes the object.
+        let is_leaving = paused::is_paused(Some(&cluster), &control_plane.metadata)
+            && control_plane.annotations().contains_key(DELETE_FOR_MOVE);
+        if !deleting && !is_leaving && !control_plane.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
             self.actor.add_finalizer(&control_plane).await?;
             self.retained.lock().entry(key.clone()).or_default().is_new = true;
             return Ok(Outcome::AwaitChange);

@@ -16,11 +16,12 @@ use super::{
     ControlPlaneReconciler, Settings,
     act::{Actor, secrets::ClusterSecrets},
     observe::{BY_CLUSTER, Caches, cluster_of, control_plane_of_cluster},
+    restore::unattended,
     status::delay::MAX_DELAY,
-    unattended,
 };
 use crate::{
     external_objects::ExternalObjects,
+    replacement::Replacer,
     workload::{MachineConnector, PodConnector, WorkloadWatcher},
 };
 
@@ -46,6 +47,7 @@ pub(crate) fn register(
     let reconciler = ControlPlaneReconciler {
         caches: caches.clone(),
         actor: Actor::new(manager, Arc::clone(&external_objects), pods),
+        replacer: Replacer::new(manager),
         external_objects,
         rechecks: manager.rechecks(&caches.clusters),
         status_delay: StatusDelay::new(manager.clock(), MAX_DELAY),
@@ -130,11 +132,21 @@ fn concerns_control_plane(old: Option<&Machine>, new: Option<&Machine>) -> bool 
 }
 
 /// Returns the control plane of a KubeadmConfig that arrived in the cache after its Machine had become a Node. The
-/// expiry of the certificates has yet to be recorded on it, and the next event may be far away.
+/// expiry of the certificates has yet to be recorded on it, and the next event may be far away. Also returns
+/// that of one which waits for its boot data, which a deleted Secret can cause.
 fn map_config(caches: &Caches, old: Option<&KubeadmConfig>, new: Option<&KubeadmConfig>) -> Vec<ObjectKey> {
     let machine = machine_of_new_config(old, new).and_then(|key| caches.machines.get(&key));
-    let machine = machine.filter(|machine| machine.node_name().is_some());
+    let machine =
+        machine.filter(|machine| machine.node_name().is_some()).or_else(|| waiting_machine(caches, old?, new?));
     machine.and_then(|machine| control_plane_of_machine(caches, &machine)).into_iter().collect()
+}
+
+/// Returns the Machine of a KubeadmConfig that reports a new wait, although its cluster is initialized.
+fn waiting_machine(caches: &Caches, old: &KubeadmConfig, new: &KubeadmConfig) -> Option<Arc<Machine>> {
+    new.status.as_ref().filter(|status| status.data_secret_name.is_empty() && old.status != new.status)?;
+    let machine = caches.machines.get(&machine_of_new_config(None, Some(new))?)?;
+    let cluster = caches.clusters.get(&ObjectKey::of(new).with_name(&machine.spec.cluster_name))?;
+    cluster.is_control_plane_initialized().then_some(machine)
 }
 
 /// Returns the Machine of a KubeadmConfig that did not belong to a Machine before.

@@ -1,10 +1,19 @@
 //! Chooses the next action of a rotation, without side effects.
 
 use jiff::Timestamp;
-use operations::rotation::{CredentialRotationSpec, Stage, Step, reason};
+use operations::{
+    CredentialRotation,
+    concurrency::Operation,
+    rotation::{Credential, CredentialRotationSpec, Stage, Step, reason},
+};
 
-use super::record::Record;
-use crate::controlplane::join_names;
+use crate::{
+    controlplane::join_names,
+    credentials::{Change, OVERWRITE, Secrets, record::Record},
+};
+
+/// Secrets that were put back are written once again. More would be a fight with their owner.
+const MAX_WRITES: u8 = 2;
 
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -12,23 +21,17 @@ pub struct Facts {
     pub spec: CredentialRotationSpec,
     pub record: Option<Record>,
     pub secrets: Secrets,
+    /// The revision that they have.
+    pub written_revision: i64,
+    /// The last writer of one that is wrong.
+    pub secret_owner: String,
     pub machines: Vec<MachineFact>,
-    /// Whether the control plane is complete and healthy.
-    pub is_settled: bool,
-    /// Name of an `EtcdRestore` that runs.
-    pub restoring: Option<String>,
-    /// End of the last one that has completed.
+    /// Other operations of the cluster. A control plane that is not complete and healthy counts as a rollout.
+    pub running: Vec<Operation>,
+    /// End of the last restore that has completed.
     pub restored: Option<Timestamp>,
-}
-
-/// How the Secrets of the cluster compare with the record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Secrets {
-    Current,
-    /// They are those of another stage, or have a lower revision.
-    Outdated,
-    /// This one has a value that the rotation has not written.
-    Edited(String),
+    /// Cause and cure if the step makes no progress.
+    pub stall: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -81,11 +84,26 @@ impl Facts {
         self.machines.iter().filter(|machine| select(machine)).map(|machine| machine.name.clone()).collect()
     }
 
-    /// A Machine without boot data may be about to get that of an earlier stage.
     fn older_than(&self, revision: i64, is_control_plane: bool) -> Vec<String> {
-        self.names(|it| {
-            revision > 0 && it.is_control_plane == is_control_plane && it.revision.is_none_or(|own| own < revision)
+        self.names(|machine| {
+            machine.is_control_plane == is_control_plane && machine.revision.is_some_and(|own| own < revision)
         })
+    }
+
+    /// Returns the revision that control plane Machines must have. It is demanded only while new Machines get it: otherwise
+    /// each of them would be old at once.
+    pub fn demanded_revision(&self) -> Option<i64> {
+        let running = self.record.as_ref().filter(|record| record.step != Step::Done)?;
+        Some(running.control_plane_revision).filter(|revision| (1..=self.written_revision).contains(revision))
+    }
+
+    /// Returns the report of an action, with the reason that a wrong Secret or a long wait gives it.
+    pub fn escalated(&self, (reported, message): Report) -> Report {
+        match (&self.secrets, &self.stall) {
+            (Secrets::Wrong { .. }, _) if reported == reason::BLOCKED => (reason::CREDENTIALS_WRONG, message),
+            (_, Some(stall)) if reported == reason::IN_PROGRESS => blocked(format!("{message}. {stall}")),
+            _ => (reported, message),
+        }
     }
 
     /// Returns the record after its step has ended.
@@ -96,77 +114,147 @@ impl Facts {
         }
         next
     }
+
+    /// Returns the record after the Secrets were written. Machines that were created before lack a revision with good reason.
+    pub fn with_write(&self, current: &Record) -> Record {
+        let mut next = Record { writes: Some(current.writes.unwrap_or(0).saturating_add(1)), ..current.clone() };
+        if self.written_revision == 0 {
+            next.earlier_machines = self.names(|machine| machine.is_control_plane);
+        }
+        next
+    }
+}
+
+/// Reports a rotation whose cluster is not read. Wrong credentials stay wrong meanwhile.
+pub fn unattended(rotation: &CredentialRotation, obstacle: String) -> Report {
+    match rotation.ready() {
+        Some(ready) if ready.reason == reason::CREDENTIALS_WRONG => {
+            (reason::CREDENTIALS_WRONG, format!("New Machines would get wrong credentials. {obstacle}"))
+        }
+        _ => blocked(obstacle),
+    }
 }
 
 pub fn next(facts: &Facts) -> Action {
+    let spec = &facts.spec;
     let refuse = |message: String| Action::Wait(blocked(message));
-    let (spec, aborts) = (&facts.spec, facts.spec.abort == Some(true));
-    let running = facts.record.as_ref().filter(|record| record.step != Step::Done);
-    if let Some(ended) = facts.record.as_ref().filter(|record| running.is_none() && record.serial >= spec.serial) {
-        return Action::Wait((if ended.aborted { reason::ABORTED } else { reason::COMPLETED }, String::new()));
-    }
-    if let Some(restore) = &facts.restoring {
-        return Action::Wait(waiting(format!("Waiting for the end of EtcdRestore {restore}")));
-    }
-    match running {
-        None if aborts => refuse("spec.abort is true, so no rotation starts: remove it".to_owned()),
-        None if !facts.is_settled => {
-            refuse("The control plane is not complete and healthy: see `kubectl basalt why`".to_owned())
+    match &facts.record {
+        Some(running) if running.step != Step::Done => guarded(facts, running),
+        Some(ended) if is_meant(ended, spec) => {
+            let time = ended.step_since.strftime("%Y-%m-%dT%H:%M:%SZ");
+            let message = format!("Rotation {} ended at {time}; raise spec.serial for another one", ended.serial);
+            Action::Wait((if ended.aborted { reason::ABORTED } else { reason::COMPLETED }, message))
         }
-        None => Action::Start,
-        Some(running) if (running.serial, &running.credentials) != (spec.serial, &spec.credentials) => refuse(format!(
-            "Rotation {} of {:?} has not ended: set spec.serial and spec.credentials back to these",
-            running.serial,
-            Vec::from_iter(&running.credentials)
+        Some(ended) if ended.serial >= spec.serial => refuse(format!(
+            "Nothing was rotated for this spec, because rotation {} of {:?} has used its serial: set spec.serial to {}",
+            ended.serial,
+            Vec::from_iter(&ended.credentials),
+            ended.serial.saturating_add(1)
         )),
-        Some(running) => obstacle(facts, running).map_or_else(|| continued(facts, running), Action::Wait),
+        _ if spec.abort == Some(true) => refuse("spec.abort is true, so no rotation starts: remove it".to_owned()),
+        _ => match Operation::Trust.obstacle(&facts.running) {
+            Some((Operation::Restore | Operation::Repair, _)) => waiting_for_restore(),
+            Some((_, reason)) => refuse(format!("The rotation waits, because {reason}: see `kubectl basalt why`")),
+            None => Action::Start,
+        },
     }
 }
 
-/// Returns why new Machines would get wrong credentials.
-fn obstacle(facts: &Facts, running: &Record) -> Option<Report> {
-    if let Secrets::Edited(name) = &facts.secrets {
-        let message = format!("Secret {name} was changed or deleted during the rotation: restore it");
-        return Some((reason::CREDENTIALS_WRONG, message));
+fn is_meant(record: &Record, spec: &CredentialRotationSpec) -> bool {
+    record.serial == spec.serial && record.credentials == spec.credentials
+}
+
+fn waiting_for_restore() -> Action {
+    Action::Wait(waiting("Waiting for the end of the cluster's EtcdRestore"))
+}
+
+/// Handles what can happen in any step. An abort comes first, because it must remain possible.
+fn guarded(facts: &Facts, running: &Record) -> Action {
+    let is_interrupted = Operation::from(running.stage).interruption(&facts.running).is_some();
+    if !is_interrupted {
+        if let Some(end) = facts.restored.filter(|end| *end > running.stage_since) {
+            return record(running.after_restore(facts.now.max(end)));
+        }
+        if facts.spec.abort == Some(true) && !running.aborted && is_meant(running, &facts.spec) {
+            return record(running.reversed(facts.now));
+        }
     }
-    let is_later = |it: &MachineFact| running.written().is_some() && !running.earlier_machines.contains(&it.name);
-    let unaware = facts.names(|it| it.is_control_plane && it.revision == Some(0) && is_later(it));
-    (!unaware.is_empty()).then(|| {
+    // A restore needs the right Secrets too.
+    if let Secrets::Wrong { name, change } = &facts.secrets {
+        return correction(facts, running, name, *change);
+    }
+    if is_interrupted {
+        return waiting_for_restore();
+    }
+    if !is_meant(running, &facts.spec) {
+        return Action::Wait(blocked(format!(
+            "Rotation {} of {:?} has not ended: set spec.serial and spec.credentials back to these",
+            running.serial,
+            Vec::from_iter(&running.credentials)
+        )));
+    }
+    let is_later =
+        |machine: &MachineFact| machine.is_control_plane && !running.earlier_machines.contains(&machine.name);
+    if let Secrets::Pending { has_values } = facts.secrets {
+        // Trust was aborted before its Secrets were written, so there is nothing to take back.
+        let is_untouched = running.aborted
+            && has_values
+            && facts.written_revision < running.revision - 1
+            && running.stage == Stage::Drop
+            && facts.names(is_later).is_empty();
+        return if is_untouched { record(running.repeated(Step::Done, facts.now)) } else { Action::WriteSecrets };
+    }
+    let unaware =
+        facts.names(|machine| running.written().is_some() && machine.revision == Some(0) && is_later(machine));
+    if !unaware.is_empty() {
         let message = format!(
             "The bootstrap provider has not recorded the credentials of Machine {}: install or upgrade that of Basalt, \
              and delete the Machine",
             listed(&unaware)
         );
-        (reason::CREDENTIALS_WRONG, message)
-    })
+        return Action::Wait((reason::CREDENTIALS_WRONG, message));
+    }
+    continued(facts, running)
+}
+
+fn correction(facts: &Facts, running: &Record, name: &str, change: Change) -> Action {
+    let message = match change {
+        Change::Released => return Action::WriteSecrets,
+        Change::Undone if running.writes < Some(MAX_WRITES) => return Action::WriteSecrets,
+        Change::Lost => format!("Secret {name} was deleted during the rotation: restore it"),
+        Change::Undone | Change::Edited => format!(
+            "The data of Secret {name} was changed during the rotation by {}: stop that, and give the Secret, or an empty one \
+             with its name, the annotation {OVERWRITE}. The rotation then writes its own value again",
+            facts.secret_owner
+        ),
+    };
+    Action::Wait((reason::CREDENTIALS_WRONG, message))
 }
 
 fn continued(facts: &Facts, running: &Record) -> Action {
-    let (target, now) = (facts.spec.target, facts.now);
-    // An abort must not skip a change of the Secrets that has begun.
-    if facts.secrets == Secrets::Outdated {
-        return Action::WriteSecrets;
-    }
-    if facts.restored.is_some_and(|end| end > running.stage_since) {
-        return record(running.repeated(Step::ReplaceControlPlane, now));
-    }
-    if facts.spec.abort == Some(true) && !running.aborted {
-        return record(running.reversed(now));
-    }
+    let target = facts.spec.target;
     let wait = |message: String| Action::Wait(waiting(message));
     let old = facts.older_than(running.control_plane_revision, true);
     let workers = facts.older_than(running.worker_revision, false);
-    let joining = facts.names(|machine| !machine.has_joined);
+    // Such a Machine may be about to get the boot data of an earlier stage, or may be current.
+    let unknown = facts.names(|machine| {
+        let matters = running.step >= Step::ReplaceWorkers && running.worker_revision > 0;
+        machine.revision.is_none() && (machine.is_control_plane || matters)
+    });
+    // kubeadm reads the CAs of the cluster twice, and fails if they change in between.
+    let changes_joins = running.credentials.contains(&Credential::ClusterCA) && running.stage != Stage::Drop;
+    let joining = facts.names(|machine| changes_joins && !machine.has_joined);
     match running.step {
         Step::Wait if running.stage >= target => Action::Wait((reason::TARGET_REACHED, at_target(running))),
-        Step::TakeSnapshot if running.stage > target => record(running.repeated(Step::Wait, now)),
+        Step::TakeSnapshot if running.stage > target => record(running.repeated(Step::Wait, facts.now)),
         _ if !old.is_empty() => wait(format!("Replacing the control plane Machines {}", listed(&old))),
-        _ if !facts.is_settled => wait("Waiting for the control plane to be complete and healthy".to_owned()),
-        // kubeadm reads the CAs of the cluster twice, and fails if they change in between.
-        Step::Publish if !joining.is_empty() => wait(format!("Waiting for the Nodes of {}", listed(&joining))),
-        Step::TakeSnapshot | Step::Publish => Action::Perform,
+        _ if Operation::from(running.stage).obstacle(&facts.running).is_some() => {
+            wait("Waiting for the control plane to be complete and healthy".to_owned())
+        }
         step if step >= Step::ReplaceWorkers && !workers.is_empty() => Action::ReplaceWorkers(workers),
-        Step::EvictPods | Step::CleanUp | Step::Check => Action::Perform,
+        _ if !unknown.is_empty() => wait(format!("Waiting for the boot data of {}", listed(&unknown))),
+        Step::Publish if !joining.is_empty() => wait(format!("Waiting for the Nodes of {}", listed(&joining))),
+        Step::TakeSnapshot | Step::Publish | Step::EvictPods | Step::CleanUp | Step::Check => Action::Perform,
         Step::ReplaceControlPlane | Step::ReplaceWorkers | Step::Wait | Step::Done => record(facts.advanced(running)),
     }
 }

@@ -3,10 +3,8 @@
 
 mod act;
 mod decide;
-mod keys;
 mod observe;
 mod preflight;
-mod record;
 #[cfg(test)]
 mod tests;
 
@@ -18,19 +16,15 @@ use manager::{
     BlockingExecutor, ErrorCategory, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock,
     secrets::SecretCache, workload::WorkloadClusters,
 };
-use operations::{
-    CredentialRotation,
-    rotation::{SECRET_SUFFIX, reason},
-};
+use operations::{CredentialRotation, concurrency::Operation, rotation::reason};
 
 pub use self::act::EFFECTS;
-use self::{
-    decide::{Report, blocked, waiting},
-    record::State,
-};
+use self::decide::{Report, blocked};
 use crate::{
     api::v1beta2::KubeadmControlPlane,
     controlplane::{Caches, control_plane_of_cluster},
+    credentials::{record::State, state_key},
+    replacement::Replacer,
     workload::PodConnector,
 };
 
@@ -39,13 +33,14 @@ const WORKERS: usize = 8;
 const POLL: Duration = Duration::from_secs(2);
 /// Requeue interval while a person must act.
 const RETRY: Duration = Duration::from_secs(15);
-/// Requeue interval between two stages. A Secret that is edited then must hold the creation of Machines.
+/// Requeue interval between two stages, in which a Secret may be edited.
 const GUARD: Duration = Duration::from_secs(60);
 
 struct RotationReconciler {
     caches: Caches,
     pods: Arc<dyn PodConnector>,
     writer: Writer,
+    replacer: Replacer,
     secrets: SecretCache,
     workload: WorkloadClusters,
     clock: Arc<dyn Clock>,
@@ -57,6 +52,7 @@ pub(crate) fn register(manager: &mut Manager, caches: &Caches, pods: Arc<dyn Pod
     let reconciler = RotationReconciler {
         caches: caches.clone(),
         pods,
+        replacer: Replacer::new(manager),
         writer: manager.writer(),
         secrets: manager.secrets(),
         workload: manager.workload(),
@@ -76,45 +72,51 @@ pub(crate) fn register(manager: &mut Manager, caches: &Caches, pods: Arc<dyn Pod
 
 impl RotationReconciler {
     /// Returns the Cluster and its control plane, or why they cannot be changed.
-    fn cluster(&self, rotation: &CredentialRotation) -> Result<(Arc<Cluster>, Arc<KubeadmControlPlane>), &'static str> {
+    fn cluster(&self, rotation: &CredentialRotation) -> Result<(Arc<Cluster>, Arc<KubeadmControlPlane>), String> {
         let cluster = self.caches.clusters.get(&ObjectKey::of(rotation));
         let cluster = cluster.ok_or("No Cluster has the name of this object: create it with the name of one")?;
         let control_plane = control_plane_of_cluster(&cluster).and_then(|key| self.caches.control_planes.get(&key));
         let control_plane = control_plane.ok_or("The Cluster has no KubeadmControlPlane")?;
-        if cluster.is_deleting() {
-            return Err("The Cluster is being deleted");
+        let is_paused = [&rotation.metadata, &control_plane.metadata]
+            .iter()
+            .any(|object| paused::is_paused(Some(&cluster), object));
+        let running = Operation::of_cluster(cluster.is_deleting(), is_paused);
+        match rotation.running_stage().map_or(Operation::Trust, Operation::from).obstacle(&running) {
+            Some((_, reason)) => Err(format!("The rotation holds, because {reason}")),
+            None => Ok((cluster, control_plane)),
         }
-        if [&rotation.metadata, &control_plane.metadata].iter().any(|it| paused::is_paused(Some(&cluster), it)) {
-            return Err("The Cluster, its control plane or this object is paused: resume it");
-        }
-        Ok((cluster, control_plane))
     }
 
-    /// Takes one action. Returns the report, or `None` if the next action follows at once.
-    async fn proceed(
-        &self,
-        rotation: &CredentialRotation,
-        state: &mut Option<State>,
-    ) -> Result<Option<Report>, ReconcileError> {
+    /// Takes one action and reports it. Returns the reason, or `None` if the next action follows at once.
+    async fn proceed(&self, rotation: &CredentialRotation) -> Result<Option<&'static str>, ReconcileError> {
+        let hold = async |report: Report| self.write_status(rotation, None, &report).await.map(|()| Some(report.0));
         let (cluster, control_plane) = match self.cluster(rotation) {
             Ok(found) => found,
-            Err(obstacle) => return Ok(Some(blocked(obstacle))),
+            Err(obstacle) => return hold(decide::unattended(rotation, obstacle)).await,
         };
         self.own(rotation, &cluster).await?;
         let key = state_key(&ObjectKey::of(rotation));
         let secret = self.secrets.get_live(&key).await?;
-        *state = match secret.as_deref().map(State::read).transpose() {
+        let state = match secret.as_deref().map(State::read).transpose() {
+            Ok(None) if rotation.running_stage().is_some() => Err("was deleted during the rotation"),
+            state => state,
+        };
+        let state = match state {
             Ok(state) => state,
-            Err(cause) => return Ok(Some(blocked(format!("Secret {} {cause}: restore it", key.name)))),
+            Err(cause) => return hold(blocked(format!("Secret {} {cause}: restore it", key.name))).await,
         };
         let observed = self.observe(rotation, (cluster, &control_plane), secret, state.as_ref()).await?;
-        self.act(&observed, state.as_ref(), decide::next(&observed.facts)).await
+        let report = match self.act(&observed, state.as_ref(), decide::next(&observed.facts)).await {
+            Ok(None) => return Ok(None),
+            Ok(Some(report)) => report,
+            Err(error) if error.category == ErrorCategory::Conflict => return Err(error),
+            // API servers come and go during a rotation.
+            Err(error) => decide::waiting(format!("Retrying: {error}")),
+        };
+        let report = observed.facts.escalated(report);
+        self.write_status(rotation, Some(&observed.facts), &report).await?;
+        Ok(Some(report.0))
     }
-}
-
-/// Returns the key of the Secret with the state of a cluster's rotation.
-fn state_key(cluster: &ObjectKey) -> ObjectKey {
-    cluster.with_name(format!("{}-{SECRET_SUFFIX}", cluster.name))
 }
 
 impl Reconciler for RotationReconciler {
@@ -124,16 +126,8 @@ impl Reconciler for RotationReconciler {
         if is_current && rotation.unfinished().is_none() {
             return Ok(Outcome::AwaitChange);
         }
-        let (mut state, holds) = (None, rotation.ready().is_some_and(|it| it.reason == reason::CREDENTIALS_WRONG));
-        let report = match self.proceed(&rotation, &mut state).await {
-            Ok(None) => return Ok(Outcome::Requeue(Duration::ZERO)),
-            Ok(Some(report)) => report,
-            Err(error) if error.category == ErrorCategory::Conflict || state.is_none() || holds => return Err(error),
-            // API servers come and go during a rotation.
-            Err(error) => waiting(format!("Retrying: {error}")),
-        };
-        self.write_status(&rotation, state.as_ref().map(|state| &state.record), &report).await?;
-        Ok(match report.0 {
+        let Some(reported) = self.proceed(&rotation).await? else { return Ok(Outcome::Requeue(Duration::ZERO)) };
+        Ok(match reported {
             reason::IN_PROGRESS => Outcome::Requeue(POLL),
             reason::BLOCKED | reason::CREDENTIALS_WRONG => Outcome::Requeue(RETRY),
             reason::TARGET_REACHED => Outcome::Requeue(GUARD),

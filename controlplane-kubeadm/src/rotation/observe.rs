@@ -1,6 +1,6 @@
 //! Reads the objects of a cluster that its rotation depends on.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions,
@@ -8,24 +8,23 @@ use cluster_api::{
 };
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
-use kubeadm::{api::v1beta2::KubeadmConfig, pki::Purpose, rotation::revision};
+use kubeadm::api::v1beta2::KubeadmConfig;
 use manager::{ObjectKey, ReconcileError};
-use operations::{
-    CredentialRotation,
-    restore::Phase,
-    rotation::{Stage, Step},
-};
+use operations::{CredentialRotation, concurrency::Operation, restore::Phase, rotation::Step};
 
 use super::{
     RotationReconciler,
-    decide::{Facts, MachineFact, Secrets},
-    keys,
-    record::State,
+    decide::{Facts, MachineFact},
 };
 use crate::{
     api::{names::condition, v1beta2::KubeadmControlPlane},
     controlplane::{BY_CLUSTER, DesiredState, boot_revision},
+    credentials::{Reader, Secrets, record::State},
+    replacement::{owner_of, stall},
 };
+
+/// Age up to which the Secrets of a step that only waits are not read again.
+const SECRET_AGE: Duration = Duration::from_secs(60);
 
 /// The objects of one reconcile.
 pub struct Observed {
@@ -63,6 +62,7 @@ impl RotationReconciler {
             caches.configs.get(&key.with_name(&reference.name))
         };
         let mut machines = caches.machines.by_index(BY_CLUSTER, &key.to_string());
+        machines.retain(|machine| !machine.is_assumed_off());
         machines.sort_by_key(|machine| machine.name_any());
         let machines: Vec<_> = machines.into_iter().map(|machine| (Arc::clone(&machine), config(&machine))).collect();
         let fact = |(machine, config): &(Arc<Machine>, Option<Arc<KubeadmConfig>>)| MachineFact {
@@ -73,45 +73,58 @@ impl RotationReconciler {
         };
         let restores = caches.restores.by_index(BY_CLUSTER, &key.to_string());
         let completed = restores.iter().filter_map(|it| it.progress()).filter(|it| it.phase == Phase::Completed);
-        let mut secrets = Secrets::Current;
-        if let Some(state) = state.filter(|state| state.record.step != Step::Done) {
-            // The cache must neither hide an edit before the next stage is written, nor invent one.
-            let may_advance = [Step::Check, Step::TakeSnapshot].contains(&state.record.step);
-            if may_advance || self.compare(&key, state, false).await? != Secrets::Current {
-                secrets = self.compare(&key, state, true).await?;
-            }
-        }
-        let facts = Facts {
+        let restoring = restores.iter().filter(|restore| restore.is_running());
+        let mut facts = Facts {
             now: self.clock.now(),
             spec: rotation.spec.clone(),
             record: state.map(|state| state.record.clone()),
-            secrets,
+            secrets: Secrets::Current,
+            written_revision: 0,
+            secret_owner: String::new(),
             machines: machines.iter().map(fact).collect(),
-            is_settled: is_settled(control_plane, machines.iter().map(|(machine, _)| &**machine)),
-            restoring: restores.iter().find(|restore| restore.is_running()).map(|restore| restore.name_any()),
+            running: restoring.map(|restore| restore.spec.operation()).collect(),
             restored: completed.map(|progress| progress.since).max(),
+            stall: None,
         };
+        let is_settled = is_settled(control_plane, machines.iter().map(|(machine, _)| &**machine));
+        let running = state.filter(|state| state.record.step != Step::Done);
+        // A restore reports its own waits.
+        if facts.running.is_empty() {
+            let step = running.map(|state| state.record.step);
+            let waits_for_workers = is_settled && matches!(step, Some(Step::Publish | Step::ReplaceWorkers));
+            let awaited = machines.iter().map(|(machine, _)| &**machine);
+            let awaited: Vec<_> = awaited.filter(|machine| machine.is_control_plane() || waits_for_workers).collect();
+            let unready = rotation.ready().filter(|ready| ready.status != "True");
+            let since =
+                unready.map_or(facts.now, |ready| ready.last_transition_time.0).max(stall::resumed_at(control_plane));
+            facts.stall =
+                stall::cause(&awaited, running.map_or(since, |state| state.record.step_since.max(since)), facts.now);
+        }
+        facts.running.extend((!is_settled).then_some(Operation::Rollout));
+        if let Some(state) = running {
+            self.observe_secrets(&key, state, &mut facts).await?;
+        }
         Ok(Observed { desired: DesiredState::of(control_plane, &cluster), key, cluster, machines, secret, facts })
     }
 
-    async fn compare(&self, cluster: &ObjectKey, state: &State, is_live: bool) -> Result<Secrets, ReconcileError> {
-        let get = async |name: &str| {
-            let key = cluster.with_name(name);
-            if is_live { self.secrets.get_live(&key).await } else { self.secrets.get(&key).await }
-        };
-        let name = Purpose::ClusterCa.secret_name(&cluster.name);
-        let Some(authority) = get(&name).await? else { return Ok(Secrets::Edited(name)) };
-        let is_written = revision(&*authority) == state.record.revision;
-        for both in state.all() {
-            let name = keys::secret_name(both.credential, &cluster.name);
-            let Some(found) = get(&name).await? else { return Ok(Secrets::Edited(name)) };
-            let found = keys::read(both.credential, &found);
-            let mut stages = Stage::ALL.map(Some).into_iter().chain([None]);
-            if !stages.any(|stage| (!is_written || stage == state.record.written()) && both.is_at(stage, &found)) {
-                return Ok(Secrets::Edited(name));
-            }
+    async fn observe_secrets(
+        &self,
+        cluster: &ObjectKey,
+        state: &State,
+        facts: &mut Facts,
+    ) -> Result<(), ReconcileError> {
+        let live = Reader::live(&self.secrets, cluster);
+        let mut compared = Reader { age: Some(SECRET_AGE), ..live }.compare(state).await?;
+        // The cache must neither hide an edit before the next stage is written, nor invent one.
+        if [Step::Check, Step::TakeSnapshot].contains(&state.record.step) || compared.0 != Secrets::Current {
+            compared = live.compare(state).await?;
         }
-        Ok(if is_written { Secrets::Current } else { Secrets::Outdated })
+        (facts.secrets, facts.written_revision) = compared;
+        if let Secrets::Wrong { name, .. } = &facts.secrets {
+            let secret = self.writer.api::<Secret>(&cluster.namespace).get_metadata_opt(name).await?;
+            facts.secret_owner = owner_of(&secret.map(|secret| secret.metadata).unwrap_or_default(), "data");
+        }
+        Ok(())
     }
 }
 

@@ -16,8 +16,7 @@ use kubeadm::{
 };
 use operations::rotation::Credential;
 
-use super::keys;
-use crate::api::validation::has_external_etcd;
+use crate::{api::validation::has_external_etcd, credentials::keys};
 
 /// Returns the flags and the beginnings of the names of files with which users replace a credential.
 fn replacements(credential: Credential) -> (&'static [&'static str], &'static [&'static str]) {
@@ -112,6 +111,22 @@ pub fn of_template(template: &KubeadmConfigTemplate) -> Result<(), String> {
     ))
 }
 
+/// Returns the tool that would put the value of a Secret back, at the latest after the old key was dropped.
+fn managing_tool(secret: &Secret) -> Option<&str> {
+    let mark =
+        |name: &str| secret.labels().get(name).or(secret.annotations().get(name)).map(|value| value.to_lowercase());
+    let is_left_by_flux = matches!(mark("kustomize.toolkit.fluxcd.io/ssa").as_deref(), Some("ifnotpresent" | "ignore"))
+        || mark("kustomize.toolkit.fluxcd.io/reconcile").as_deref() == Some("disabled");
+    let tools = [
+        ("Flux", mark("kustomize.toolkit.fluxcd.io/name").filter(|_| !is_left_by_flux)),
+        ("Helm", mark("meta.helm.sh/release-name")),
+        ("Argo CD", mark("argocd.argoproj.io/tracking-id").or(mark("argocd.argoproj.io/instance"))),
+    ];
+    let mut owners = secret.owner_references().iter().map(|owner| owner.kind.as_str());
+    let marked = tools.into_iter().find_map(|(tool, mark)| mark.map(|_| tool));
+    marked.or_else(|| owners.find(|kind| ["ExternalSecret", "SealedSecret"].contains(kind)))
+}
+
 /// Checks the Secret of a credential, and returns its value.
 pub fn of_secret(
     credential: Credential,
@@ -121,6 +136,15 @@ pub fn of_secret(
 ) -> Result<pki::KeyPair, String> {
     let refuse = |cause: &str| Err(format!("{credential} cannot be rotated, because Secret {name} {cause}"));
     let Some(secret) = secret else { return refuse("does not exist: leave it out, or restore the Secret") };
+    if let Some(tool) = managing_tool(secret) {
+        return refuse(&format!(
+            "is managed by {tool}, which would put its data back: release it from that tool without pruning it, and remove \
+             the tool's labels, annotations and owner reference"
+        ));
+    }
+    if secret.immutable == Some(true) {
+        return refuse("is immutable: create it again without the field immutable");
+    }
     let pair = keys::read(credential, secret);
     if credential == Credential::EncryptionKey {
         return match keys::encrypted_resources(&pair) {
@@ -226,5 +250,23 @@ mod tests {
         assert!(check(SECRET_TYPE, &pair.certificate, "", now).contains("external CA"));
         assert!(check(SECRET_TYPE, &pair.certificate.repeat(2), &pair.key, now).contains("chain"));
         assert!(check(SECRET_TYPE, &pair.certificate, &pair.key, Timestamp::MAX).contains("expired"));
+    }
+
+    #[test]
+    fn refuses_secrets_that_cannot_keep_a_new_value() {
+        let flux = json!({"kustomize.toolkit.fluxcd.io/name": "clusters"});
+        let once = json!({"kustomize.toolkit.fluxcd.io/ssa": "IfNotPresent"});
+        for (secret, cause) in [
+            (json!({"metadata": {}, "immutable": true}), "is immutable"),
+            (json!({"metadata": {"labels": flux}}), "managed by Flux"),
+            (json!({"metadata": {"annotations": {"argocd.argoproj.io/tracking-id": "a"}}}), "managed by Argo CD"),
+            (json!({"metadata": {"labels": flux, "annotations": once}}), "must have one entry"),
+        ] {
+            let secret = serde_json::from_value(secret).unwrap();
+            assert!(
+                of_secret(EncryptionKey, "s", Some(&secret), Timestamp::now()).unwrap_err().contains(cause),
+                "{cause}"
+            );
+        }
     }
 }

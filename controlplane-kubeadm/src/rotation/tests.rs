@@ -3,12 +3,13 @@
 //! crash or a move.
 
 use jiff::{SignedDuration, Timestamp};
-use operations::rotation::{Credential, CredentialRotationSpec, Stage, Step, reason};
-
-use super::{
-    decide::{Action, Facts, MachineFact, Secrets, next},
-    record::Record,
+use operations::{
+    concurrency::Operation,
+    rotation::{Credential, CredentialRotationSpec, Stage, Step, reason},
 };
+
+use super::decide::{Action, Facts, MachineFact, next, unattended};
+use crate::credentials::{Change, Secrets, record::Record};
 
 /// What a party trusts. It presents the first.
 type Bundle = Vec<u8>;
@@ -35,6 +36,7 @@ struct World {
     /// A step that has no effect.
     skipped: Option<(Stage, Step)>,
     replaced: [usize; 2],
+    restored: Option<Timestamp>,
 }
 
 fn bundle(record: &Record, stage: Option<Stage>) -> Bundle {
@@ -61,26 +63,30 @@ impl World {
             values: vec![0],
             skipped: None,
             replaced: [0; 2],
+            restored: None,
         }
     }
 
     fn facts(&self) -> Facts {
         let fact = |(index, machine): (usize, &Machine)| MachineFact {
-            name: index.to_string(),
+            name: format!("{index}-{}", machine.revision),
             is_control_plane: machine.is_control_plane,
             revision: Some(machine.revision),
             has_joined: true,
         };
         let is_outdated = self.record.as_ref().is_some_and(|record| record.revision != self.secrets.0);
+        let has_values = self.record.as_ref().is_some_and(|record| bundle(record, record.written()) == self.secrets.1);
         Facts {
             now: self.now,
             spec: self.spec.clone(),
             record: self.record.clone(),
-            secrets: if is_outdated { Secrets::Outdated } else { Secrets::Current },
+            secrets: if is_outdated { Secrets::Pending { has_values } } else { Secrets::Current },
             machines: self.machines.iter().enumerate().map(fact).collect(),
-            is_settled: true,
-            restoring: None,
-            restored: None,
+            written_revision: self.secrets.0,
+            secret_owner: "flux".to_owned(),
+            running: Vec::new(),
+            restored: self.restored,
+            stall: None,
         }
     }
 
@@ -221,22 +227,113 @@ fn never_passes_the_target_and_starts_only_with_a_higher_serial() {
     assert_eq!((world.run(), world.step()), (Some(reason::COMPLETED), Some(reason::COMPLETED)));
     world.spec.serial = 2;
     assert_eq!(next(&world.facts()), Action::Start);
-    assert!(matches!(next(&Facts { is_settled: false, ..world.facts() }), Action::Wait((reason::BLOCKED, _))));
+    assert!(matches!(
+        next(&Facts { running: vec![Operation::Rollout], ..world.facts() }),
+        Action::Wait((reason::BLOCKED, _))
+    ));
+}
+
+/// Returns the reason if the decision is to wait.
+fn reason_of(facts: &Facts) -> &'static str {
+    if let Action::Wait((reason, _)) = next(facts) { reason } else { "" }
+}
+
+fn world_at(stage: Stage, step: Step) -> World {
+    let mut world = World::new(Stage::Drop);
+    while world.step().is_none() && world.position() != (stage, step) {}
+    world
 }
 
 #[test]
-fn holds_for_edited_secrets_unaware_providers_and_restores() {
-    let mut world = World::new(Stage::Switch);
-    world.run();
-    let reason_of = |facts: &Facts| if let Action::Wait((reason, _)) = next(facts) { reason } else { "" };
-    assert_eq!(reason_of(&Facts { secrets: Secrets::Edited("s".into()), ..world.facts() }), reason::CREDENTIALS_WRONG);
-    assert_eq!(reason_of(&Facts { restoring: Some("r".into()), ..world.facts() }), reason::IN_PROGRESS);
-    let mut facts = world.facts();
-    (facts.machines[0].name, facts.machines[0].revision) = ("new".into(), Some(0));
+fn holds_for_unaware_providers_and_restores() {
+    let mut facts = world_at(Stage::Switch, Step::Check).facts();
+    assert_eq!(reason_of(&Facts { running: vec![Operation::Restore], ..facts.clone() }), reason::IN_PROGRESS);
+    facts.machines[0].revision = Some(0);
     assert_eq!(reason_of(&facts), reason::CREDENTIALS_WRONG);
+}
 
-    let restored = Facts { restored: Some(world.now), ..world.facts() };
-    let Action::Record(repeated) = next(&restored) else { panic!() };
-    assert_eq!((repeated.stage, repeated.step), (Stage::Switch, Step::ReplaceControlPlane));
-    assert_ne!(next(&Facts { record: Some(*repeated.clone()), ..restored }), Action::Record(repeated));
+#[test]
+fn continues_or_aborts_after_a_restore_at_any_moment_without_further_workers() {
+    let mut world = World::new(Stage::Drop);
+    while world.step().is_none() && world.position().1 != Step::Done {
+        let mut restored = World { restored: Some(world.now + SignedDuration::from_secs(1)), ..world.clone() };
+        (0..3).for_each(|index| restored.replace(index));
+        let mut aborted = restored.clone();
+        aborted.spec.abort = Some(true);
+        assert!(restored.run() == Some(reason::COMPLETED) && restored.replaced[1] == 4, "{restored:?}");
+        assert!(aborted.run() == Some(reason::ABORTED) && aborted.has_only(0), "{world:?}");
+    }
+}
+
+#[test]
+fn aborts_a_stored_record_whose_step_a_restore_has_set_back() {
+    let mut world = world_at(Stage::Switch, Step::Check);
+    world.record.as_mut().unwrap().step = Step::ReplaceControlPlane;
+    world.spec.abort = Some(true);
+    assert_eq!(world.run(), Some(reason::ABORTED));
+}
+
+#[test]
+fn reports_no_success_of_another_rotation() {
+    let mut facts = world_at(Stage::Drop, Step::Done).facts();
+    facts.record.as_mut().unwrap().serial = 2;
+    assert_eq!(reason_of(&facts), reason::BLOCKED);
+    facts.spec.serial = 2;
+    assert_eq!(reason_of(&facts), reason::COMPLETED);
+    facts.record.as_mut().unwrap().credentials = [Credential::EtcdCA].into();
+    assert_eq!(reason_of(&facts), reason::BLOCKED);
+}
+
+#[test]
+fn demands_no_unwritten_revision_and_aborts_without_a_write() {
+    let mut world = world_at(Stage::Trust, Step::ReplaceControlPlane);
+    assert_eq!(world.facts().demanded_revision(), None);
+    let mut written = world.clone();
+    written.step();
+    assert_eq!(written.facts().demanded_revision(), Some(1));
+    world.spec.abort = Some(true);
+    assert!(world.run() == Some(reason::ABORTED) && world.secrets.0 == 0 && world.replaced == [0, 0], "{world:?}");
+}
+
+#[test]
+fn writes_a_secret_again_once_and_then_names_its_owner() {
+    let decide = |change, writes| {
+        let mut facts = world_at(Stage::Trust, Step::Check).facts();
+        facts.secrets = Secrets::Wrong { name: "s".into(), change };
+        facts.record.as_mut().unwrap().writes = Some(writes);
+        next(&facts)
+    };
+    assert_eq!(decide(Change::Undone, 1), Action::WriteSecrets);
+    assert_eq!(decide(Change::Released, 2), Action::WriteSecrets);
+    for action in [decide(Change::Undone, 2), decide(Change::Edited, 1)] {
+        assert!(matches!(action, Action::Wait((reason::CREDENTIALS_WRONG, message)) if message.contains("by flux")));
+    }
+}
+
+#[test]
+fn waits_for_a_worker_without_boot_data_instead_of_a_rollout() {
+    let mut facts = world_at(Stage::Switch, Step::Check).facts();
+    facts.machines[4].revision = None;
+    assert_eq!(reason_of(&facts), reason::IN_PROGRESS);
+}
+
+#[test]
+fn waits_for_joining_workers_only_with_the_cluster_authority() {
+    let mut facts = world_at(Stage::Trust, Step::Publish).facts();
+    facts.machines[4].has_joined = false;
+    assert_eq!(reason_of(&facts), reason::IN_PROGRESS);
+    facts.spec.credentials = [Credential::EtcdCA].into();
+    facts.record.as_mut().unwrap().credentials = [Credential::EtcdCA].into();
+    assert_eq!(next(&facts), Action::Perform);
+}
+
+#[test]
+fn a_pause_keeps_the_hold_for_wrong_credentials() {
+    let ready = serde_json::json!({
+        "type": "Ready", "status": "False", "reason": reason::CREDENTIALS_WRONG, "message": "",
+        "lastTransitionTime": Timestamp::UNIX_EPOCH,
+    });
+    let mut rotation = operations::CredentialRotation::new("c", World::new(Stage::Drop).spec);
+    rotation.status = serde_json::from_value(serde_json::json!({"conditions": [ready]})).unwrap();
+    assert_eq!(unattended(&rotation, "paused".into()).0, reason::CREDENTIALS_WRONG);
 }

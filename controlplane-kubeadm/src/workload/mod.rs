@@ -2,6 +2,8 @@
 //! and the add-ons.
 
 mod add_ons;
+mod admission;
+mod cluster_info;
 mod kubeadm_config;
 mod machines;
 mod nodes;
@@ -16,6 +18,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use manager::{ErrorCategory, ReconcileError};
 
 pub use add_ons::{AddOns, upgrade_add_ons};
+pub use admission::refusal_of_new_machine;
+pub use cluster_info::publish_for_joins;
 pub use kubeadm_config::{DesiredKubeadmConfig, ensure_rbac, write_kubeadm_config};
 pub use machines::{Answer, DirectConnector, MachineConnector};
 pub use nodes::{delete_nodes_without_machine, mark_leaving};

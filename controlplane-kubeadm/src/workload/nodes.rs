@@ -16,18 +16,22 @@ use super::{Error, read::with_timeout};
 const MACHINE: &str = "cluster.x-k8s.io/machine";
 
 /// Deletes the Nodes that belonged to a Machine which is not in `machines`. Nodes that never had one are kept.
-pub async fn delete_nodes_without_machine(client: &WorkloadClient, machines: &[String]) -> Result<(), Error> {
+/// Returns the provider IDs of the remaining Nodes.
+pub async fn delete_nodes_without_machine(client: &WorkloadClient, machines: &[String]) -> Result<Vec<String>, Error> {
+    let mut remaining = Vec::new();
     let api: Api<Node> = Api::all(client.client().clone());
-    for node in with_timeout(async { Ok(api.list_metadata(&ListParams::default()).await?) }).await? {
+    for node in with_timeout(async { Ok(api.list(&ListParams::default()).await?) }).await? {
         if node.annotations().get(MACHINE).is_some_and(|machine| !machines.contains(machine)) {
             let preconditions = Some(Preconditions { uid: node.uid(), resource_version: None });
             match api.delete(&node.name_any(), &DeleteParams { preconditions, ..DeleteParams::default() }).await {
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
                 deleted => _ = deleted?,
             }
+        } else {
+            remaining.extend(node.spec.and_then(|spec| spec.provider_id));
         }
     }
-    Ok(())
+    Ok(remaining)
 }
 
 /// Asks the API server on a Node to stop.

@@ -12,6 +12,10 @@ rules:
 - apiGroups: [runtime.cluster.x-k8s.io]
   resources: [extensionconfigs]
   verbs: [list]
+# It refuses to restore the cluster in which it runs.
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [get]
 # The DCS provider marks its VMs with the UID of this namespace.
 - apiGroups: [""]
   resources: [namespaces]

@@ -25,8 +25,7 @@ impl CrashPoint {
     /// Returns the crash points of all effects.
     pub fn all() -> Vec<Self> {
         let effects = bootstrap_kubeadm::config::EFFECTS.iter().copied();
-        let effects = effects.chain(controlplane_kubeadm::controlplane::EFFECTS.iter().copied());
-        let effects = effects.chain(controlplane_kubeadm::rotation::EFFECTS.iter().copied());
+        let effects = effects.chain(controlplane_kubeadm::effects());
         let effects = effects.chain(dcs_controller::effects()).chain(dcs_adapter::fault::EFFECTS.iter().copied());
         Self::of(effects.chain(BACKUP_EFFECTS.lines())).collect()
     }

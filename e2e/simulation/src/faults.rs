@@ -108,6 +108,8 @@ pub struct FaultPlan {
     /// A crash that the scenario has added.
     armed: Mutex<Option<Fault>>,
     is_suspended: AtomicBool,
+    /// Calls that a policy refuses, as the journal names them.
+    pub forbidden: Mutex<BTreeSet<&'static str>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -48,7 +48,7 @@ pub const DCS_REMEDIATION: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSRemediatio
 pub const ADDRESS_CLAIM: Kind = kind(ipam::GROUP, "v1beta2", "IPAddressClaim", "ipaddressclaims");
 pub const ADDRESS: Kind = kind(ipam::GROUP, "v1beta2", "IPAddress", "ipaddresses");
 
-/// Kinds that only rotations need. Their scenario installs them.
+/// Kinds that only restores and rotations need. Their scenarios install them.
 pub const DEPLOYMENT: Kind = kind(CORE, "v1beta2", "MachineDeployment", "machinedeployments");
 pub const BACKUP: Kind = kind(operations::GROUP, "v1alpha1", "EtcdBackup", "etcdbackups");
 pub const CONFIG_TEMPLATE: Kind = kind(BOOTSTRAP, "v1beta2", "KubeadmConfigTemplate", "kubeadmconfigtemplates");

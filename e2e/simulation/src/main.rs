@@ -131,8 +131,9 @@ fn run_all(options: &RunOptions) -> bool {
         for run in &failures {
             report(scenario, run);
         }
+        let is_covered = tally.overlaps.report(scenario, count);
         all_worlds += count;
-        *(if failures.is_empty() { &mut passed } else { &mut failed }) += 1;
+        *(if failures.is_empty() && is_covered { &mut passed } else { &mut failed }) += 1;
     }
     println!("worlds: {all_worlds}");
     println!("simulation: {passed} passed, {failed} failed, 0 skipped");

@@ -205,6 +205,13 @@ impl ApiConnection {
         let is_watch =
             request.uri().query().is_some_and(|query| query.contains("watch=1") || query.contains("watch=true"));
         let fault = network.send(&call, || server.is_responding()).await?;
+        if network.faults.forbidden.lock().contains(&*call) {
+            network.journal.record(&network.instance, call, "403");
+            return Ok(failure(StatusCode::FORBIDDEN, "Forbidden", None));
+        }
+        if request.uri().query().is_some_and(|query| query.contains("dryRun")) {
+            return dry_run(server, request).await;
+        }
         match fault {
             Some(CallFault::Refuse(number)) => {
                 let refusal = refusal(number);
@@ -296,6 +303,19 @@ fn refusal(number: u8) -> ApiResponse {
         2 => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", None),
         _ => (StatusCode::GATEWAY_TIMEOUT, "Timeout", None),
     };
+    failure(code, reason, retry_after)
+}
+
+/// The model API server has no dry runs, so only policies refuse one. The answer is the new object, or the stored one.
+async fn dry_run(mut server: ApiServer, request: Request<Body>) -> Result<ApiResponse, BoxError> {
+    if request.method() == http::Method::POST {
+        return Ok(Response::new(request.into_body().map_err(Into::into).boxed_unsync()));
+    }
+    let stored = server.http.call(Request::get(request.uri().path()).body(Body::empty())?).await?;
+    Ok(stored.map(|body| body.map_err(Into::into).boxed_unsync()))
+}
+
+fn failure(code: StatusCode, reason: &str, retry_after: Option<u32>) -> ApiResponse {
     let mut status = json!({
         "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code.as_u16(), "reason": reason,
         "message": "injected error",

@@ -18,7 +18,7 @@ use crate::{
     journal::{Entry, Journal, Violation},
     logs::CapturedLogs,
     random::SeededRandom,
-    scenarios::Scenario,
+    scenarios::{Scenario, overlaps::Overlaps},
     world::World,
 };
 
@@ -92,10 +92,12 @@ pub struct Tally {
     pub passed: AtomicU64,
     /// Crash points at which an instance was killed.
     crash_points: Mutex<BTreeSet<String>>,
+    pub overlaps: Overlaps,
 }
 
 impl Tally {
     fn add(&self, run: &Run) {
+        self.overlaps.add(&run.entries);
         let faults = run.entries.iter().filter(|entry| entry.is_fault);
         let reached = faults.filter_map(|entry| entry.action.strip_prefix(CRASHES_AT));
         self.crash_points.lock().extend(reached.map(str::to_owned));

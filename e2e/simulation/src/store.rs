@@ -102,6 +102,15 @@ impl Store {
         self.patch(kind, name, "", patch);
     }
 
+    /// Applies a spec server-side, and takes its fields from other managers.
+    pub fn apply_spec(&self, kind: Kind, name: &str, spec: Value) {
+        let object =
+            json!({"apiVersion": kind.api_version(), "kind": kind.kind, "metadata": {"name": name}, "spec": spec});
+        let forced = WriteParams { force: true, ..self.params() };
+        let applied = self.server.patch(&kind.target(self.namespace, name, ""), &Patch::Apply(object), &forced);
+        self.record("apply", kind, name, applied.map(drop));
+    }
+
     /// Patches the status of an object if it exists.
     pub fn merge_status(&self, kind: Kind, name: &str, status: Value) {
         self.patch(kind, name, "status", json!({"status": status}));

@@ -203,8 +203,19 @@ spec:
                   The newest 50 snapshots, newest first. Each was downloaded, restored and read
                   before it was listed.
                 items:
-                  description: A verified snapshot.
+                  description: A snapshot in the store.
                   properties:
+                    defect:
+                      description: |-
+                        Why it cannot be restored whole: the encryption key or another Secret of the cluster was missing when it was taken,
+                        a file is damaged or needs another key of the backup, or the cluster has a version that cannot use it. Absent if it can.
+                      enum:
+                      - EncryptionKeyMissing
+                      - SecretMissing
+                      - FileUnusable
+                      - VersionSkew
+                      - Other
+                      type: string
                     name:
                       description: Name for spec.snapshot of an `EtcdRestore`.
                       type: string

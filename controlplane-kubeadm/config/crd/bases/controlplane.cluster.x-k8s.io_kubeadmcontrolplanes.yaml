@@ -300,7 +300,7 @@ spec:
                       caCertificateValidityPeriodDays:
                         description: |-
                           Validity of the certificate authorities that are generated for the cluster, in days, from 1 to 36500.
-                          Defaults to 3650, ten years. Cannot be changed on an existing control plane.
+                          Defaults to 3650, ten years. A change on a control plane replaces no Machine, and applies at the next rotation.
                         format: int32
                         maximum: 36500
                         minimum: 1
@@ -755,7 +755,7 @@ spec:
                         additionalProperties:
                           type: boolean
                         description: |-
-                          Feature gates of kubeadm by name, for example `NodeLocalCRISocket: true`. `false` disables a feature.
+                          Feature gates of kubeadm by name, for example `RootlessControlPlane: true`. `false` disables a feature.
                           Feature gates of Kubernetes itself are set with the flag `feature-gates` of each component.
                         type: object
                       imageRepository:
@@ -2676,7 +2676,7 @@ spec:
                       caCertificateValidityPeriodDays:
                         description: |-
                           Validity of the certificate authorities that are generated for the cluster, in days, from 1 to 36500.
-                          Defaults to 3650, ten years. Cannot be changed on an existing control plane.
+                          Defaults to 3650, ten years. A change on a control plane replaces no Machine, and applies at the next rotation.
                         format: int32
                         maximum: 36500
                         minimum: 1
@@ -3198,7 +3198,7 @@ spec:
                         additionalProperties:
                           type: boolean
                         description: |-
-                          Feature gates of kubeadm by name, for example `NodeLocalCRISocket: true`. `false` disables a feature.
+                          Feature gates of kubeadm by name, for example `RootlessControlPlane: true`. `false` disables a feature.
                           Feature gates of Kubernetes itself are set with the flag `feature-gates` of each component.
                         type: object
                       imageRepository:

@@ -189,6 +189,32 @@ spec:
                   survivor:
                     description: Machine with the newest data, from which a repair continues.
                     type: string
+                  warnings:
+                    description: >-
+                      What to consider before the confirmation. A change of these does not change the
+                      ID.
+                    items:
+                      description: Something to consider before a plan is confirmed.
+                      properties:
+                        message:
+                          description: The objects that it concerns, and what to do.
+                          type: string
+                        reason:
+                          description: Its kind, for programs.
+                          enum:
+                          - RepairKeepsNewerData
+                          - MachinePoweredOff
+                          - NoFreeAddress
+                          - LoadBalancerNotChecked
+                          - WorkersKept
+                          - NoSuccessor
+                          - Other
+                          type: string
+                      required:
+                      - message
+                      - reason
+                      type: object
+                    type: array
                 required:
                 - id
                 type: object

@@ -34,7 +34,7 @@ impl ControlPlaneReconciler {
         let client = inspection.client()?;
         let fresh =
             workload::read(client, &*self.actor.pods, &observed.node_identities(), &inspection.access, None).await;
-        let facts = Facts { etcd: fresh?.etcd, ..report.facts.clone() };
+        let facts = Facts { etcd: fresh?.etcd, ..report.facts.without_receiver() };
         let removal = match decide::members::next_deletion_step(&facts) {
             Ok(Step::RemovePreTerminateHook { machine: next, removal: None }) if next == machine => return Ok(false),
             Ok(Step::RemovePreTerminateHook { machine: next, removal: Some(fresh) })
@@ -93,7 +93,8 @@ impl Actor {
             }
         };
         let mut failure = None;
-        for (id, _) in transferees {
+        for (id, transferee) in transferees {
+            tracing::info!(from, transferee, "Transferring etcd leadership.");
             match fault::around("move-etcd-leader", leader.move_leader(*id)).await {
                 Ok(()) => return Ok(()),
                 Err(error) => failure = Some(error),

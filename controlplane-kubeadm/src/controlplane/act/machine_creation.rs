@@ -2,6 +2,7 @@
 
 use cluster_api::{
     labels::CLONED_FROM_NAME,
+    messages::TEMPLATE_MISSING,
     v1beta2::{ContractReference, Machine},
 };
 use kube::ResourceExt;
@@ -23,12 +24,15 @@ use crate::api::names::{FIELD_MANAGER, NEXT_MACHINE, REMEDIATION_IN_PROGRESS};
 
 impl ControlPlaneReconciler {
     /// Reads the infrastructure template from the API server.
-    pub(super) async fn read_template(&self, observed: &ManagementState) -> Result<Value, ReconcileError> {
+    pub(in crate::controlplane) async fn read_template(
+        &self,
+        observed: &ManagementState,
+    ) -> Result<Value, ReconcileError> {
         let desired = &observed.desired;
         let template = self.actor.external_objects.get(&desired.infrastructure, &desired.namespace).await?;
         let template = template.ok_or_else(|| {
             let ContractReference { kind, name, .. } = &desired.infrastructure;
-            ReconcileError::new(ErrorCategory::Waiting(TEMPLATE_RETRY), format!("{kind} {name} does not exist"))
+            ReconcileError::new(ErrorCategory::Waiting(TEMPLATE_RETRY), format!("{kind} {name} {TEMPLATE_MISSING}"))
         })?;
         Ok(serde_json::to_value(template)?)
     }
@@ -88,7 +92,7 @@ impl ControlPlaneReconciler {
 impl Actor {
     /// Creates the objects of a Machine, the Machine itself last. It is built from the kind of its infrastructure
     /// object. A repeated call with the same name continues an interrupted one.
-    pub(super) async fn create_objects(
+    pub(in crate::controlplane) async fn create_objects(
         &self,
         desired: &DesiredState,
         template: &Value,

@@ -73,6 +73,9 @@ impl ControlPlaneReconciler {
             }
         }
         let is_complete = self.record_certificate_expiry(observed, inspection).await?;
+        if inspection.workload.is_ok() && self.read_kubelets_if_due(key, observed, client).await? {
+            report.expiring = self.check_expiry(key, observed).await?;
+        }
         // An API server has not registered yet or is restarting, so retry soon.
         let is_starting =
             !is_complete && observed.machines.iter().any(|machine| may_be_starting(machine, observed.now));

@@ -10,7 +10,7 @@ mod machine_creation;
 mod machine_updates;
 mod maintain;
 mod managed_fields;
-mod restore;
+mod prepare;
 pub(super) mod secrets;
 mod status;
 
@@ -31,11 +31,10 @@ use manager::{
 };
 use serde_json::{Map, Value, json};
 
-pub(super) use self::restore::{own_restore, release_restore, write_restore_status};
 use super::{
     ControlPlaneReconciler,
-    decide::{Decision, Step},
-    facts::{Facts, RemediationData},
+    decide::{self, Decision, Step, Wait},
+    facts::{Facts, MachineFact, RemediationData},
     objects::{self, KubeadmCommand},
     observe::{ManagementState, WorkloadInspection},
     requeue::REQUEUE_AFTER_STEP,
@@ -86,13 +85,6 @@ pub const EFFECTS: &[&str] = &[
     "write-machine-conditions",
     "write-status",
     "remove-finalizer",
-    "own-restore",
-    "record-restore",
-    "fence-machine",
-    "repair-quorum",
-    "delete-nodes",
-    "write-restore-status",
-    "release-restore",
 ];
 
 /// Performs the effects.
@@ -179,12 +171,12 @@ impl Actor {
             .api::<Machine>(&observed.desired.namespace)
             .list(&ListParams::default().labels(&selector))
             .await?;
-        Ok(listed.into_iter().map(Arc::new).collect())
+        Ok(listed.into_iter().filter(|machine| !machine.is_assumed_off()).map(Arc::new).collect())
     }
 
     /// Fails if Machines were created or deleted that the cache does not show. After a silent watch, a step could remove
     /// the etcd member of a new Machine, or add one Machine too many.
-    async fn confirm_machines(&self, observed: &ManagementState) -> Result<(), ReconcileError> {
+    pub(super) async fn confirm_machines(&self, observed: &ManagementState) -> Result<(), ReconcileError> {
         let states = |machines: &[Arc<Machine>]| {
             let labelled = machines
                 .iter()
@@ -211,7 +203,7 @@ impl Actor {
     }
 
     /// Deletes a Machine.
-    async fn delete_machine(&self, machine: &Machine) -> Result<(), ReconcileError> {
+    pub(super) async fn delete_machine(&self, machine: &Machine) -> Result<(), ReconcileError> {
         fault::around("delete-machine", self.writer.delete(machine)).await
     }
 
@@ -224,15 +216,52 @@ impl Actor {
     }
 
     /// Sets annotations that no other controller writes; `null` removes one.
-    async fn annotate<K: WritableResource>(&self, object: &K, annotations: Value) -> Result<(), ReconcileError> {
+    pub(super) async fn annotate<K: WritableResource>(
+        &self,
+        object: &K,
+        annotations: Value,
+    ) -> Result<(), ReconcileError> {
         let patch = json!({"metadata": {"uid": object.uid(), "annotations": annotations}});
         self.writer.merge_unchecked::<K>(&ObjectKey::of(object), &patch).await.map(drop)
     }
 }
 
 impl ControlPlaneReconciler {
-    /// Performs the step of a decision.
-    pub(super) async fn perform_step(
+    /// Records what the facts show, and performs the step of a decision.
+    pub(super) async fn act(
+        &self,
+        key: &ObjectKey,
+        observed: &ManagementState,
+        inspection: &WorkloadInspection,
+        report: &mut ReconcileReport,
+        decision: &Decision,
+    ) -> Result<Outcome, ReconcileError> {
+        if decision.next == Err(Wait::Restoring) {
+            return Ok(Outcome::AwaitChange);
+        }
+        let is_annotated = self.update_annotations(observed, &report.facts, decision).await?;
+        // After a move to another management cluster, the record of a certificate is all that shows that a Machine may
+        // hold the cluster's data. One Machine needs it at once, the others get it when the control plane is complete.
+        let is_recorded = |machine: &MachineFact| machine.deleting.is_none() && machine.has_served;
+        if decision.next != Ok(Step::Maintain) && !report.facts.machines.iter().any(is_recorded) {
+            self.record_certificate_expiry(observed, inspection).await?;
+        }
+        if is_annotated && matches!(decision.next, Ok(Step::Create { .. })) {
+            // A creation reads the annotations, and records its intent on the current version of the control plane.
+            return Ok(Outcome::Requeue(REQUEUE_AFTER_STEP));
+        }
+        let performed = self.perform_step(key, observed, inspection, report, decision).await;
+        if let (Err(error), Ok(Step::Remediate { record, .. })) = (&performed, &decision.next) {
+            report.owner_remediated.remove(&record.machine);
+            if error.category != ErrorCategory::Conflict {
+                let failed = decide::remediate::deletion_failed(&error.to_string());
+                report.owner_remediated.insert(record.machine.clone(), Some(failed));
+            }
+        }
+        Ok(self.limit_requeue_delay(key, observed, inspection, report, performed?))
+    }
+
+    async fn perform_step(
         &self,
         key: &ObjectKey,
         observed: &ManagementState,
@@ -290,24 +319,22 @@ impl ControlPlaneReconciler {
                 let scale_up = Some(scale_up.with_machine(created.uid()));
                 self.retained.lock().entry(key.clone()).or_default().scale_up = scale_up;
             }
-            Step::Delete { machine, leadership_transfer, rollout } => {
+            Step::Delete { machine, rollout } => {
                 if *rollout {
                     // Do not delete a Machine whose successor cannot be created.
                     self.read_template(observed).await?;
                     self.update_kubeadm_config(observed, inspection).await?;
                 }
-                self.transfer_leadership(inspection, leadership_transfer.as_ref()).await?;
                 if let Some(machine) = observed.machine(machine) {
                     self.actor.delete_machine(machine).await?;
                 }
             }
-            Step::UpdateOrDelete { machine, leadership_transfer } => {
+            Step::UpdateOrDelete { machine } => {
                 let template = self.read_template(observed).await?;
                 self.update_kubeadm_config(observed, inspection).await?;
                 if let Some(machine) = observed.machine(machine)
                     && !self.update_in_place(observed, machine, &template).await?
                 {
-                    self.transfer_leadership(inspection, leadership_transfer.as_ref()).await?;
                     self.actor.delete_machine(machine).await?;
                 }
             }
@@ -321,7 +348,7 @@ impl ControlPlaneReconciler {
 
     /// Updates the annotations that record work in progress, and that the cluster has served. Returns whether any has
     /// changed.
-    pub(super) async fn update_annotations(
+    async fn update_annotations(
         &self,
         observed: &ManagementState,
         facts: &Facts,
@@ -361,7 +388,7 @@ impl ControlPlaneReconciler {
 
     /// Updates the kubeadm configuration in the workload cluster, which Machines of the target version read when they
     /// join.
-    async fn update_kubeadm_config(
+    pub(super) async fn update_kubeadm_config(
         &self,
         observed: &ManagementState,
         inspection: &WorkloadInspection,
@@ -419,7 +446,12 @@ mod tests {
     fn lists_every_effect_and_has_them_all_in_the_folders_act() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         let mut all = Vec::new();
-        for (folder, listed) in [("controlplane/act", EFFECTS), ("rotation/act", crate::rotation::EFFECTS)] {
+        for (folder, listed) in [
+            ("controlplane/act", EFFECTS),
+            ("controlplane/restore/act", super::super::restore::EFFECTS),
+            ("replacement/act", crate::replacement::EFFECTS),
+            ("rotation/act", crate::rotation::EFFECTS),
+        ] {
             let (mut found, mut listed) = (fault::effects_in(&sources.join(folder)).unwrap(), listed.to_vec());
             all.extend(found.clone());
             found.dedup();

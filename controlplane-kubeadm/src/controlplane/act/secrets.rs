@@ -29,6 +29,7 @@ use serde_json::json;
 use super::super::desired_state::DesiredState;
 use crate::{
     api::names::{condition, reason},
+    credentials::Reader,
     workload::EtcdAccess,
 };
 
@@ -207,6 +208,10 @@ impl ClusterSecrets {
         let stored = value(&found, "value").and_then(|bytes| std::str::from_utf8(bytes).ok()).unwrap_or_default();
         let text = match kubeconfig::required_action(stored, &ca.certificate, self.clock.now()) {
             KubeconfigAction::Keep => return Ok(()),
+            // A CA that was put back during a rotation would sign a kubeconfig that the cluster refuses.
+            _ if Reader::live(&self.cache, &key.with_name(&desired.cluster)).obstacle().await?.is_some() => {
+                return Ok(());
+            }
             KubeconfigAction::Replace => self.new_kubeconfig(desired, server).await?,
             KubeconfigAction::RenewCertificate => {
                 let (stored, algorithm, now) = (stored.to_owned(), desired.client_algorithm(), self.clock.now());

@@ -252,7 +252,8 @@ pub fn transferees(facts: &Facts, leaving: &MachineFact, node: &str) -> Result<V
         let first = |preferred: bool| u8::from(!preferred);
         (
             first(machine.is_true(machine::ETCD_MEMBER)),
-            first(machine.is_true(machine::HEALTH_CHECK)),
+            // A new Machine may not have been checked yet.
+            first(!machine.is_false(machine::HEALTH_CHECK)),
             first(machine.is_up_to_date()),
             std::cmp::Reverse(machine.created),
         )

@@ -8,6 +8,8 @@
 //! 5. roll out changes of the spec
 //! 6. scale up or down
 //!
+//! A restore or repair holds all of them, as [`operations::concurrency`] decides.
+//!
 //! An operation that has to wait also blocks those after it. Otherwise, a second change could start while etcd's quorum
 //! depends on the outcome of the first.
 
@@ -17,8 +19,8 @@ pub mod members;
 pub mod preflight;
 pub mod projection;
 pub mod remediate;
-pub mod restore;
 pub mod selection;
+pub mod successor;
 #[cfg(test)]
 pub(super) mod tests;
 pub mod upgrade;
@@ -26,6 +28,7 @@ pub mod upgrade;
 use std::{collections::BTreeMap, time::Duration};
 
 use cluster_api::conditions::ConditionUpdate;
+use operations::concurrency::Operation;
 
 use super::facts::{Facts, InPlaceUpdate, MachineFact, RemediationData};
 pub use members::MemberRemoval;
@@ -34,7 +37,7 @@ use projection::{Change, has_healthy_components_after};
 
 use crate::{api::names::condition, workload::EtcdState};
 
-/// Transfer of etcd leadership before the leader's Machine is deleted. Without it, etcd would accept no writes until
+/// Transfer of etcd leadership before the leader's member is removed. Without it, etcd would accept no writes until
 /// the other members have elected a new leader. The fields are the Node of the current leader, and the members that can
 /// take over, best first: member ID and Node name.
 pub type LeadershipTransfer = (String, Vec<(u64, String)>);
@@ -55,7 +58,7 @@ pub enum Step {
     StopApiServer {
         /// Name of its Node.
         node: String,
-        /// See [`Step::Delete`]. Without its API server, the kubelet forwards no port.
+        /// Absent if its member is not the leader. Without its API server, the kubelet forwards no port.
         leadership_transfer: Option<LeadershipTransfer>,
     },
     /// Removes this provider's pre-terminate hook from a Machine that is being deleted, after its etcd member is
@@ -76,12 +79,10 @@ pub enum Step {
         /// first.
         rollout: bool,
     },
-    /// Deletes a Machine.
+    /// Deletes a Machine. Its member stays the leader until its Node is drained.
     Delete {
         /// Name of the Machine.
         machine: String,
-        /// Transfer of etcd leadership; absent if the Machine's member is not the leader.
-        leadership_transfer: Option<LeadershipTransfer>,
         /// Whether this is part of a rollout.
         rollout: bool,
     },
@@ -89,14 +90,12 @@ pub enum Step {
     UpdateOrDelete {
         /// Name of the Machine.
         machine: String,
-        /// See [`Step::Delete`].
-        leadership_transfer: Option<LeadershipTransfer>,
     },
     /// Deletes an unhealthy Machine, to be replaced.
     Remediate {
         /// Record of the remediation, to be stored in an annotation.
         record: RemediationData,
-        /// See [`Step::Delete`].
+        /// Absent if its member is not the leader. An unhealthy one hands over at once.
         leadership_transfer: Option<LeadershipTransfer>,
     },
 }
@@ -106,6 +105,8 @@ pub enum Step {
 pub enum Wait {
     /// Preflight checks failed.
     Preflight(PreflightCheckResults),
+    /// A restore or a repair runs.
+    Restoring,
     /// A Machine is being deleted.
     Terminating,
     /// A Machine is being updated in place.
@@ -150,6 +151,7 @@ impl Wait {
                 format!("Waiting for the etcd member of Machine {machine} to join before a Machine is deleted"),
             ),
             Self::Preflight(_)
+            | Self::Restoring
             | Self::Terminating
             | Self::Updating
             | Self::Draining(_)
@@ -200,6 +202,7 @@ impl Decision {
 /// plane without Machines is initialized again if it has never served.
 pub fn next_while_unreachable(facts: &Facts, reason: &str) -> Decision {
     let next = match facts.machines.as_slice() {
+        _ if is_restoring(facts) => Err(Wait::Restoring),
         [] if facts.replicas > 0 => initialize(facts),
         [only] if only.deleting.is_some() => members::next_deletion_step(facts),
         _ => Err(Wait::Unreachable(reason.to_owned())),
@@ -212,10 +215,28 @@ pub fn next(facts: &Facts) -> Decision {
     let mut decision =
         Decision { next: Ok(Step::Maintain), owner_remediated: BTreeMap::new(), is_remediation_over: false };
     decision.next = decide(facts, &mut decision);
+    successor::hold(facts, &mut decision);
     decision
 }
 
+/// Whether a restore or a repair holds all other changes of the Machines.
+pub fn is_restoring(facts: &Facts) -> bool {
+    [Operation::Upgrade, Operation::Rollout, Operation::Remediation]
+        .iter()
+        .any(|own| own.obstacle(&facts.running).is_some())
+}
+
+/// Completes a deletion that has begun, while a restore has yet to prove its data. The last Machine is left to the restore.
+fn beside_restore(facts: &Facts) -> Result<Step, Wait> {
+    let old = facts.without_receiver();
+    let has_remaining = old.machines.iter().any(|machine| machine.deleting.is_none());
+    members::next_deletion_step(&old).ok().filter(|_| facts.receiver.is_some() && has_remaining).ok_or(Wait::Restoring)
+}
+
 fn decide(facts: &Facts, decision: &mut Decision) -> Result<Step, Wait> {
+    if is_restoring(facts) {
+        return beside_restore(facts);
+    }
     if let Some(step) = members::remove_orphaned_member(facts) {
         return step;
     }
@@ -281,7 +302,7 @@ fn replace_uninitialized_machine(facts: &Facts) -> Option<Step> {
     let [first] = facts.machines.as_slice() else { return None };
     let never_served = !facts.initialized && !first.may_hold_data();
     let is_wrong = !first.is_up_to_date() && facts.pending_version.is_none();
-    let delete = || Step::Delete { machine: first.name.clone(), leadership_transfer: None, rollout: false };
+    let delete = || Step::Delete { machine: first.name.clone(), rollout: false };
     (never_served && is_wrong).then(delete)
 }
 
@@ -323,17 +344,19 @@ fn scale_down(facts: &Facts, rollout: bool) -> Result<Step, Wait> {
     if blocked.is_blocked() {
         return Err(Wait::Preflight(blocked));
     }
-    let leadership_transfer = plan_leadership_transfer(facts, leaving)?;
+    // The transfer follows the drain, but must be possible.
+    plan_leadership_transfer(facts, leaving)?;
     if rollout && may_update_in_place(facts, leaving) {
-        return Ok(Step::UpdateOrDelete { machine: leaving.name.clone(), leadership_transfer });
+        return Ok(Step::UpdateOrDelete { machine: leaving.name.clone() });
     }
-    Ok(Step::Delete { machine: leaving.name.clone(), leadership_transfer, rollout })
+    Ok(Step::Delete { machine: leaving.name.clone(), rollout })
 }
 
 /// A Machine is not updated if the control plane has enough current ones without it, or if it is unhealthy itself.
 fn may_update_in_place(facts: &Facts, machine: &MachineFact) -> bool {
     let current = facts.machines.iter().filter(|machine| machine.is_up_to_date()).count();
     facts.updates_in_place
+        && Operation::UpdateInPlace.obstacle(&facts.running).is_none()
         && !machine.needs_replacement
         && current < facts.replicas
         && !preflight::update(facts).is_blocked()

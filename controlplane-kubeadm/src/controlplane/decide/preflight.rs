@@ -1,6 +1,8 @@
 //! Preflight checks: a Machine is added or removed only while the others are healthy, because a change on top of a
 //! failure can cost etcd its quorum.
 
+use cluster_api::messages::{HAS_SERVED, NOT_A_NODE};
+
 use super::{
     super::facts::{Facts, MachineFact},
     members,
@@ -30,6 +32,8 @@ pub struct PreflightCheckResults {
     pub failed_to_join: Vec<String>,
     /// Why etcd cannot be upgraded together with Kubernetes.
     pub etcd_upgrade_refusal: Option<String>,
+    /// Why no new Machine could start.
+    pub no_successor: Option<String>,
 }
 
 impl PreflightCheckResults {
@@ -51,7 +55,7 @@ impl PreflightCheckResults {
         }
         if self.data_lost {
             lines.push(format!(
-                "* the cluster has served, and a new Machine would have an empty etcd: restore the Machines if their VMs \
+                "* the cluster {HAS_SERVED}, and a new Machine would have an empty etcd: restore the Machines if their VMs \
                  exist, or restore a snapshot with `kubectl basalt restore`; if it is new, remove the annotation {SERVED}"
             ));
         }
@@ -64,9 +68,9 @@ impl PreflightCheckResults {
         ];
         lines.extend(causes.iter().filter(|(holds, _)| *holds).map(|(_, line)| (*line).to_owned()));
         lines.extend(self.failed_to_join.iter().map(|name| {
-            format!("* Machine {name} did not become a Node: correct the spec, or delete the Machine to recreate it")
+            format!("* Machine {name} {NOT_A_NODE}: correct the spec, or delete the Machine to recreate it")
         }));
-        lines.extend(self.etcd_upgrade_refusal.iter().map(|cause| format!("* {cause}")));
+        lines.extend(self.etcd_upgrade_refusal.iter().chain(&self.no_successor).map(|cause| format!("* {cause}")));
         lines
     }
 }

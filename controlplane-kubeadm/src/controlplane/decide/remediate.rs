@@ -93,7 +93,7 @@ fn machines_to_remediate(facts: &Facts) -> Vec<&MachineFact> {
 type Permitted = (RemediationData, Option<LeadershipTransfer>);
 
 fn check_remediation(facts: &Facts, broken: &MachineFact) -> Result<Permitted, ConditionUpdate> {
-    let deferred = |message: &str| Err(owner_remediated(reason::REMEDIATION_DEFERRED, message));
+    let deferred = |message: &str| Err(deferred(message));
     let refused = |message: &str| Err(owner_remediated(reason::CANNOT_BE_REMEDIATED, message));
     if let Some(version) = &facts.pending_version {
         return deferred(&format!("Waiting for a version upgrade to {version} to be propagated"));
@@ -163,7 +163,7 @@ fn next_retry_count(facts: &Facts, broken: &MachineFact) -> Result<i32, Conditio
     }
     if since < limits.period {
         let message = "Waiting for spec.remediation.retryPeriodSeconds to pass since the last remediation";
-        return Err(owner_remediated(reason::REMEDIATION_DEFERRED, message));
+        return Err(deferred(message));
     }
     if limits.limit.is_some_and(|limit| last.retry_count >= limit) {
         let message =
@@ -176,6 +176,11 @@ fn next_retry_count(facts: &Facts, broken: &MachineFact) -> Result<i32, Conditio
 /// Returns the condition for a Machine whose deletion was decided but failed.
 pub fn deletion_failed(error: &str) -> ConditionUpdate {
     owner_remediated(reason::INTERNAL_ERROR, &format!("Machine cannot be deleted yet: {error}"))
+}
+
+/// Returns the condition for a Machine that is replaced later.
+pub fn deferred(message: &str) -> ConditionUpdate {
+    owner_remediated(reason::REMEDIATION_DEFERRED, message)
 }
 
 fn owner_remediated(reason: &str, message: &str) -> ConditionUpdate {

@@ -22,7 +22,14 @@ pub fn failure_domain_for_new_machine(facts: &Facts) -> String {
 
 /// Returns the Machine to remove.
 pub fn machine_to_delete(facts: &Facts) -> Option<&MachineFact> {
-    let eligible = eligible(facts);
+    let mut eligible = eligible(facts);
+    // Each transfer of etcd's leadership can fail writes, and an outdated member would have to hand over again.
+    if eligible.len() > 1
+        && !facts.machines.iter().any(MachineFact::is_up_to_date)
+        && let Some(view) = facts.etcd.view()
+    {
+        eligible.retain(|machine| !machine.node.as_ref().is_some_and(|node| view.is_leader(node)));
+    }
     let domain = fullest_failure_domain(facts, &eligible);
     eligible.into_iter().filter(|machine| machine.failure_domain == domain).min_by_key(|machine| age_order(machine))
 }

@@ -89,6 +89,10 @@ pub(in crate::controlplane) fn settled(count: usize) -> Facts {
             period: SignedDuration::ZERO,
             min_healthy: SignedDuration::from_hours(1),
         },
+        assumed_off: Vec::new(),
+        running: Vec::new(),
+        receiver: None,
+        successor_obstacle: None,
         tie_breaker: 0,
     }
 }
@@ -142,7 +146,7 @@ fn replaces_an_uninitialized_first_machine_after_a_spec_change() {
     let first = &mut facts.machines[0];
     (first.node, first.has_served, first.rollout_reasons) = (None, false, vec!["version".to_owned()]);
     first.conditions.clear();
-    let delete = Step::Delete { machine: first.name.clone(), leadership_transfer: None, rollout: false };
+    let delete = Step::Delete { machine: first.name.clone(), rollout: false };
     assert_eq!(next(&facts).next, Ok(delete));
 
     // A Machine that may hold the cluster's state is kept while the workload cluster is unreachable.
@@ -185,24 +189,21 @@ fn blocks_scale_up_on_missing_certificates_pending_versions_and_learners() {
 }
 
 #[test]
-fn scales_down_the_oldest_machine_and_transfers_leadership_to_the_newest() {
-    let facts = Facts { replicas: 1, ..settled(3) };
+fn scales_down_the_oldest_machine_and_transfers_leadership_to_the_newest_after_the_drain() {
+    let mut facts = Facts { replicas: 1, ..settled(3) };
     let transferees = vec![(member(3).id, "n3".to_owned()), (member(2).id, "n2".to_owned())];
-    let delete = Step::Delete {
-        machine: "m1".to_owned(),
-        leadership_transfer: Some(("n1".to_owned(), transferees)),
-        rollout: false,
-    };
+    let delete = Step::Delete { machine: "m1".to_owned(), rollout: false };
     assert_eq!(next(&facts).next, Ok(delete));
+    deleting(&mut facts, 0);
+    let Ok(Step::RemovePreTerminateHook { removal: Some(removal), .. }) = next(&facts).next else { panic!() };
+    assert_eq!(removal.transferees, transferees);
 }
 
 #[test]
 fn scales_down_the_machine_with_the_delete_annotation() {
     let mut facts = Facts { replicas: 1, ..settled(3) };
     facts.machines[1].annotations.insert(labels::DELETE_MACHINE.to_owned(), String::new());
-    assert!(
-        matches!(next(&facts).next, Ok(Step::Delete { machine, leadership_transfer: None, .. }) if machine == "m2")
-    );
+    assert!(matches!(next(&facts).next, Ok(Step::Delete { machine, .. }) if machine == "m2"));
 }
 
 #[test]
@@ -443,7 +444,8 @@ fn rolls_out_within_max_surge() {
     surged.machines[1].rollout_reasons.push("KubeadmConfig is not up-to-date".to_owned());
     assert!(matches!(next(&surged).next, Ok(Step::Delete { machine, rollout: true, .. }) if machine == "m2"));
     facts.max_surge = 0;
-    assert!(matches!(next(&facts).next, Ok(Step::Delete { machine, rollout: true, .. }) if machine == "m1"));
+    // The oldest leads etcd.
+    assert!(matches!(next(&facts).next, Ok(Step::Delete { machine, rollout: true, .. }) if machine == "m2"));
 }
 
 fn unhealthy(machine: &mut MachineFact) {

@@ -3,13 +3,14 @@
 //! input of the decisions.
 
 pub(super) mod compare;
-mod restore;
+mod successor;
 mod workload;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_api::{
     labels::{CERTIFICATES_EXPIRY, CONTROL_PLANE},
+    messages::TEMPLATE_MISSING,
     owner,
     v1beta2::{Cluster, Machine},
 };
@@ -18,6 +19,7 @@ use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::Object
 use kube::ResourceExt;
 use kubeadm::{api::v1beta2::KubeadmConfig, leaving};
 use manager::{ErrorCategory, Informer, ObjectKey, ReconcileError};
+use operations::{CredentialRotation, EtcdRestore, concurrency::Operation, restore::Phase};
 
 use super::{
     decide::upgrade::etcd_target,
@@ -34,10 +36,7 @@ use crate::{
     workload::{EtcdState, NODE_ROLE, NodeIdentity, WorkloadState},
 };
 
-pub use self::{
-    restore::cluster_of,
-    workload::{WorkloadInspection, may_be_initialized},
-};
+pub use self::workload::{WorkloadInspection, may_be_initialized};
 
 /// Name of the index of Machines and restores by namespace and cluster.
 pub const BY_CLUSTER: &str = "cluster";
@@ -54,9 +53,9 @@ pub struct Caches {
     /// KubeadmConfig objects. Those of control plane Machines are indexed by [`BY_CLUSTER`].
     pub configs: Informer<KubeadmConfig>,
     /// `EtcdRestore` objects, indexed by [`BY_CLUSTER`].
-    pub restores: Informer<operations::EtcdRestore>,
+    pub restores: Informer<EtcdRestore>,
     /// `CredentialRotation` objects, which have the names of their Clusters.
-    pub rotations: Informer<operations::CredentialRotation>,
+    pub rotations: Informer<CredentialRotation>,
 }
 
 /// State of the management cluster at the beginning of a reconcile.
@@ -76,8 +75,10 @@ pub struct ManagementState {
     pub orphans: Vec<Arc<Machine>>,
     /// Names of all other Machines of the cluster.
     pub other_machines: Vec<String>,
-    /// Whether a worker has joined the cluster.
-    has_worker_node: bool,
+    /// Its workers.
+    pub workers: Vec<Arc<Machine>>,
+    /// Names of Machines that are in none of these lists, because their VMs never start again.
+    assumed_off: Vec<String>,
     /// Whether Machines may exist that trust the cluster's certificate authorities.
     pub certificates_in_use: bool,
     /// Set if another controller manages control plane Machines of the cluster. The control plane then changes nothing.
@@ -87,9 +88,9 @@ pub struct ManagementState {
     /// Metadata of infrastructure objects, by Machine name.
     pub infrastructure: BTreeMap<String, Arc<ObjectMeta>>,
     /// Restores of the cluster that have not ended: the one that runs first, then by age.
-    pub restores: Vec<Arc<operations::EtcdRestore>>,
+    pub restores: Vec<Arc<EtcdRestore>>,
     /// The rotation of the cluster.
-    pub rotation: Option<Arc<operations::CredentialRotation>>,
+    pub rotation: Option<Arc<CredentialRotation>>,
     /// Metadata of the infrastructure template; `Err` describes what is missing.
     pub template: Result<Arc<ObjectMeta>, String>,
     /// Differences of each Machine from the spec that require a rollout, by Machine name.
@@ -127,12 +128,17 @@ impl ManagementState {
             machines: Vec::new(),
             orphans: Vec::new(),
             other_machines: Vec::new(),
-            has_worker_node: all.iter().any(|machine| !machine.is_control_plane() && machine.node_name().is_some()),
+            workers: all
+                .iter()
+                .filter(|machine| !machine.is_control_plane() && !machine.is_assumed_off())
+                .cloned()
+                .collect(),
+            assumed_off: Vec::new(),
             certificates_in_use,
             conflict: None,
             configs: BTreeMap::new(),
             infrastructure: BTreeMap::new(),
-            restores: restore::unfinished(caches, &key),
+            restores: unfinished_restores(caches, &key),
             rotation,
             template: Err(String::new()),
             rollout_reasons: BTreeMap::new(),
@@ -153,7 +159,9 @@ impl ManagementState {
             // After a restore the control plane has a different UID than the owner references of its Machines.
             let has_same_name = controller.is_some_and(|controller| self.desired.is_referenced_by(controller));
             let is_controlled = controller.is_some_and(|controller| controller.uid == self.desired.uid);
-            if is_controlled || has_same_name && self.is_deleting() {
+            if machine.is_assumed_off() && !self.is_deleting() {
+                self.assumed_off.push(machine.name_any());
+            } else if is_controlled || has_same_name && self.is_deleting() {
                 self.machines.push(machine);
             } else if !machine.is_control_plane() || self.is_deleting() || !ready {
                 self.other_machines.push(machine.name_any());
@@ -178,7 +186,7 @@ impl ManagementState {
         let reference = &self.desired.infrastructure;
         match external_objects.metadata(reference, &self.desired.namespace).await {
             Ok(Some(template)) => Ok(Ok(template)),
-            Ok(None) => Ok(Err(format!("{} {} does not exist", reference.kind, reference.name))),
+            Ok(None) => Ok(Err(format!("{} {} {TEMPLATE_MISSING}", reference.kind, reference.name))),
             // The infrastructure provider is not installed yet. The conditions report that.
             Err(error) if matches!(error.category, ErrorCategory::Waiting(_)) => Ok(Err(error.to_string())),
             Err(error) => Err(error),
@@ -305,7 +313,17 @@ impl ManagementState {
         };
         let domains = self.cluster.status.as_ref().map(|status| status.failure_domains.as_slice()).unwrap_or_default();
         let domains = domains.iter().filter(|domain| domain.control_plane == Some(true));
+        let stage = self.rotation.as_deref().and_then(CredentialRotation::running_stage).map(Operation::from);
+        let preparing = self
+            .restores
+            .iter()
+            .filter_map(|restore| restore.progress())
+            .find(|progress| progress.phase < Phase::Fencing);
         Facts {
+            assumed_off: self.assumed_off.clone(),
+            running: self.restores.iter().filter_map(|restore| restore.running_operation()).chain(stage).collect(),
+            receiver: preparing.and_then(|progress| progress.machine),
+            successor_obstacle: None,
             now: self.now,
             replicas: usize::try_from(self.desired.replicas.unwrap_or(1)).unwrap_or(0),
             max_surge: self.desired.max_surge,
@@ -314,7 +332,7 @@ impl ManagementState {
             etcd_target: etcd_target(&self.desired),
             initialized: state.initialized,
             has_served: self.annotation(SERVED).is_some()
-                || self.has_worker_node
+                || self.workers.iter().any(|worker| worker.node_name().is_some())
                 || self.cluster.is_control_plane_initialized(),
             is_core_connected: self.is_core_connected(),
             certificates_available: state.certificates_available,
@@ -357,6 +375,19 @@ impl ManagementState {
             name,
         }
     }
+}
+
+/// Returns the key of the Cluster of a restore.
+pub fn cluster_of(restore: &EtcdRestore) -> ObjectKey {
+    ObjectKey::of(restore).with_name(&restore.spec.cluster_name)
+}
+
+/// Returns the restores of a cluster that have not ended: the one that runs first, then by age.
+fn unfinished_restores(caches: &Caches, cluster: &ObjectKey) -> Vec<Arc<EtcdRestore>> {
+    let mut restores = caches.restores.by_index(BY_CLUSTER, &cluster.to_string());
+    restores.retain(|it| it.is_running() || !it.phase().is_final() && it.metadata.deletion_timestamp.is_none());
+    restores.sort_by_key(|restore| (!restore.is_running(), restore.metadata.creation_timestamp.clone()));
+    restores
 }
 
 /// Returns the control plane of a Cluster, if it is a KubeadmControlPlane.

@@ -138,7 +138,8 @@ fn from_wait(facts: &Facts, wait: &Wait) -> Option<WarningEvent> {
         Wait::LastHealthy(_) | Wait::Quorum(_) | Wait::OrphanedMember(_) => {
             wait.condition_message().map(|(_, why)| warning("ScaleDown", FAILED_SCALE_DOWN, why))
         }
-        Wait::Terminating
+        Wait::Restoring
+        | Wait::Terminating
         | Wait::Updating
         | Wait::Draining(_)
         | Wait::Leaving(_)

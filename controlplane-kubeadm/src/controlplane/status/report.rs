@@ -64,7 +64,7 @@ impl ReconcileReport {
         let before = observed.control_plane.conditions();
         let kept = |type_: &str| conditions::get(before, type_).map(ConditionUpdate::from);
         let unknown = || {
-            let message = "Certificates have not been checked yet";
+            let message = format!("Certificates have {}", cluster_api::messages::NOT_CHECKED);
             ConditionUpdate::new(condition::CERTIFICATES, Status::Unknown, reason::INTERNAL_ERROR, message)
         };
         Self {

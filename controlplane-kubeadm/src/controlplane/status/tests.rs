@@ -66,6 +66,10 @@ fn facts(healthy: &[bool]) -> Facts {
             period: SignedDuration::ZERO,
             min_healthy: SignedDuration::ZERO,
         },
+        assumed_off: Vec::new(),
+        running: Vec::new(),
+        receiver: None,
+        successor_obstacle: None,
         tie_breaker: 0,
     }
 }

@@ -10,18 +10,18 @@ use operations::rotation::{Credential, Stage};
 use serde_json::Value;
 
 use super::{
-    super::{
-        RotationReconciler,
-        decide::listed,
-        keys::{self, Generations},
-        observe::Observed,
-        record::State,
-    },
+    super::{RotationReconciler, decide::listed, observe::Observed},
     Progress,
     clean_up::key_id,
     waiting,
 };
-use crate::workload::probe::{Answer, PARALLEL, Request, Server};
+use crate::{
+    credentials::{
+        keys::{self, Generations},
+        record::State,
+    },
+    workload::probe::{Answer, PARALLEL, Request, Server},
+};
 
 /// No user of a probe may read this, so a server that accepts one answers 403.
 const FORBIDDEN: Request<'static> = Request::Get("/metrics");
@@ -48,6 +48,7 @@ impl RotationReconciler {
         }
         let servers = || nodes.iter().map(|(node, port)| Server::component("kube-apiserver", node, *port)).collect();
         let (mut found, mut failures) = (Vec::new(), Vec::new());
+        let [old, new] = if state.record.aborted { ["generated", "original"] } else { ["old", "new"] };
         for both in state.all() {
             let groups: Vec<(_, Vec<_>, _)> = match both.credential {
                 Credential::ClusterCA => {
@@ -60,22 +61,26 @@ impl RotationReconciler {
                 }
                 Credential::ServiceAccountKey => {
                     failures.extend(self.check_keys(observed, &client, servers(), &both.at(Some(stage))).await?);
-                    let keys = if stage == Stage::Drop { "only the new key" } else { "the old and the new key" };
+                    let keys = if stage == Stage::Drop {
+                        format!("only the {new} key")
+                    } else {
+                        format!("the {old} and the {new} key")
+                    };
                     found.push(format!("ServiceAccountKey: each API server ({}) has {keys}", nodes.len()));
                     continue;
                 }
                 Credential::EncryptionKey => {
                     found.extend(
-                        (stage != Stage::Trust).then(|| "EncryptionKey: no value in etcd needs the old key".to_owned()),
+                        (stage != Stage::Trust).then(|| format!("EncryptionKey: no value in etcd needs the {old} key")),
                     );
                     continue;
                 }
             };
             for (name, servers, request) in groups {
                 let result = match stage {
-                    Stage::Trust => "accepts the old and the new CA",
-                    Stage::Switch => "accepts the new CA, and has no certificate of the old one",
-                    Stage::Drop => "accepts the new CA, and refuses the old one",
+                    Stage::Trust => format!("accepts the {old} and the {new} CA"),
+                    Stage::Switch => format!("accepts the {new} CA, and has no certificate of the {old} one"),
+                    Stage::Drop => format!("accepts the {new} CA, and refuses the {old} one"),
                 };
                 found.push(format!("{}: each {name} ({}) {result}", both.credential, servers.len()));
                 let failed = self.check_authority(&client, servers, request, &both, stage).await?;
@@ -89,8 +94,7 @@ impl RotationReconciler {
             );
             return Ok(Some(waiting(message)));
         }
-        let back = |line: String| line.replace(" old ", " generated ").replace(" new ", " original ");
-        *evidence = if state.record.aborted { found.into_iter().map(back).collect() } else { found };
+        *evidence = found;
         Ok(None)
     }
 

@@ -13,10 +13,18 @@ use operations::rotation::{Credential, Stage};
 use serde_json::{Value, json};
 
 use super::{
-    super::{RotationReconciler, decide::listed, keys, observe::Observed, preflight, record::State},
+    super::{
+        RotationReconciler,
+        decide::{Report, listed},
+        observe::Observed,
+        preflight,
+    },
     Progress, blocked, waiting,
 };
-use crate::workload::{self, KUBE_SYSTEM};
+use crate::{
+    credentials::{keys, record::State},
+    workload::{self, EtcdConnection, KUBE_SYSTEM},
+};
 
 /// Number of objects that one reconcile rewrites.
 const BATCH: usize = 500;
@@ -24,35 +32,41 @@ const BATCH: usize = 500;
 impl RotationReconciler {
     pub(super) async fn clean_up(&self, observed: &Observed, state: &State) -> Progress {
         let client = self.connect(observed).await?;
-        match state.record.stage {
-            Stage::Trust => {}
-            Stage::Switch => {
-                if let Some(both) = state.get(Credential::EncryptionKey)
-                    && let Some(rest) = self.rewrite(observed, &both.new).await?
-                {
-                    return Ok(Some(rest));
-                }
-                if let Some(both) = state.get(Credential::ServiceAccountKey) {
-                    return old_tokens(client.client(), &both.old).await;
-                }
-            }
-            Stage::Drop => drop_authorities(client.client(), state).await?,
+        let stage = state.record.stage;
+        // In Drop nothing is left to encrypt, but the evidence must come from that stage.
+        if let Some(both) = state.get(Credential::EncryptionKey).filter(|_| stage != Stage::Trust)
+            && let Some(rest) = self.rewrite(observed, client.client(), &both.new).await?
+        {
+            return Ok(Some(rest));
         }
-        Ok(None)
+        match (stage, state.get(Credential::ServiceAccountKey)) {
+            (Stage::Switch, Some(both)) => old_tokens(client.client(), &both.old).await,
+            (Stage::Drop, _) => drop_authorities(client.client(), state).await.map(|()| None),
+            _ => Ok(None),
+        }
     }
 
-    /// Has the API server write the objects again whose values in etcd are not encrypted with the new key.
-    async fn rewrite(&self, observed: &Observed, new: &KeyPair) -> Progress {
-        let (client, prefix) = (self.connect(observed).await?, keys::prefix_of_values(new));
+    /// Returns a connection to a member, and the prefix of the API server's keys.
+    pub(super) async fn connect_etcd(
+        &self,
+        observed: &Observed,
+    ) -> Result<(Box<dyn EtcdConnection>, String), ReconcileError> {
+        let client = self.connect(observed).await?;
         let authority = self.secret(observed, &keys::secret_name(Credential::EtcdCA, &observed.key.name)).await?;
         let authority = keys::read(Credential::EtcdCA, &authority);
         let identity = etcd::issue_client(&authority, self.clock.now())
             .map_err(|error| ReconcileError::transient(error.to_string()))?;
         let options = ConnectOptions::new(&authority, &identity, self.timeouts).map_err(workload::Error::from)?;
         let node = observed.control_plane().first().map(|(node, _)| *node).unwrap_or_default();
-        let mut etcd = self.pods.connect_etcd(&client, node, &options).await?;
+        let etcd = self.pods.connect_etcd(&client, node, &options).await?;
         let root = preflight::flags(&observed.desired.config).find(|flag| flag.name == "etcd-prefix");
-        let root = format!("/{}", root.map_or("registry", |flag| flag.value.trim_matches('/')));
+        Ok((etcd, format!("/{}", root.map_or("registry", |flag| flag.value.trim_matches('/')))))
+    }
+
+    /// Has the API server write the objects again whose values in etcd are not encrypted with the new key.
+    async fn rewrite(&self, observed: &Observed, client: &Client, new: &KeyPair) -> Progress {
+        let prefix = keys::prefix_of_values(new);
+        let (mut etcd, root) = self.connect_etcd(observed).await?;
         // With a wrong prefix, no value would be found.
         let mut has_objects = false;
         etcd.scan(&format!("{root}/namespaces"), &mut |_, _| has_objects = true)
@@ -63,7 +77,8 @@ impl RotationReconciler {
                 "etcd has no objects below {root}: set etcd-prefix in extraArgs of the API server"
             ))));
         }
-        let (mut left, mut refused) = (0, Vec::new());
+        let mut left = 0;
+        let mut attempts = Vec::new();
         for resource in keys::encrypted_resources(new).unwrap_or_default() {
             let (folder, mut old) = (format!("{root}/{resource}"), Vec::new());
             let mut visit = |key: &[u8], value: &[u8]| {
@@ -81,22 +96,40 @@ impl RotationReconciler {
                 ApiResource::erase::<ConfigMap>(&())
             };
             for (namespace, name) in old.iter().filter_map(|key| key.split_once('/')) {
-                let api = Api::<DynamicObject>::namespaced_with(client.client().clone(), namespace, &kind);
-                let (options, nothing) = (PatchParams::default(), Patch::Merge(json!({})));
-                match fault::around("rewrite-object", api.patch_metadata(name, &options, &nothing)).await {
-                    Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => {}
-                    Err(kube::Error::Api(_)) => refused.push(format!("{} {namespace}/{name}", kind.kind)),
-                    written => drop(written?),
-                }
+                let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &kind);
+                attempts.push((format!("{} {namespace}/{name}", kind.kind), rewrite_object(&api, name).await?));
             }
         }
-        if !refused.is_empty() {
-            let message =
-                format!("The API server refuses to update {}: check its webhooks, or delete them", listed(&refused));
-            return Ok(Some(blocked(message)));
-        }
-        Ok((left > 0).then(|| waiting(format!("Encrypting {left} objects with the new key"))))
+        Ok(remainder(left, &attempts))
     }
+}
+
+/// Returns the answer of the API server if it has not written an object that exists.
+async fn rewrite_object(api: &Api<DynamicObject>, name: &str) -> Result<Option<ReconcileError>, ReconcileError> {
+    let options = PatchParams::default();
+    match fault::around("rewrite-object", api.patch_metadata(name, &options, &Patch::Merge(json!({})))).await {
+        // An object that has outlived its namespace gets this code too.
+        Err(kube::Error::Api(status)) if status.code == 404 && api.get_metadata_opt(name).await?.is_none() => Ok(None),
+        Err(error @ kube::Error::Api(_)) => Ok(Some(error.into())),
+        written => Ok(written.map(|_| None)?),
+    }
+}
+
+/// Reports the `left` objects that had an old key, by the attempts to write them.
+fn remainder(left: usize, attempts: &[(String, Option<ReconcileError>)]) -> Option<Report> {
+    let failed = attempts.iter().filter_map(|(object, error)| Some((object, error.as_ref()?)));
+    let describe = |(object, error): (&String, &ReconcileError)| format!("{object} ({error})");
+    let refused: Vec<_> = failed.clone().filter(|(_, error)| error.is_rejected()).map(describe).collect();
+    if !refused.is_empty() {
+        return Some(blocked(format!(
+            "The API server refuses to update {}: relax the webhook, create the namespace again, or delete the object",
+            listed(&refused)
+        )));
+    }
+    let example = failed.map(describe).next().or_else(|| attempts.first().map(|(object, _)| object.clone()));
+    (left > 0).then(|| {
+        waiting(format!("Encrypting {left} objects with the new key, such as {}", example.unwrap_or_default()))
+    })
 }
 
 /// Returns the ID of a public key in tokens.
@@ -139,4 +172,31 @@ async fn drop_authorities(client: &Client, state: &State) -> Result<(), Reconcil
         }
     }
     Ok(fault::around("drop-authorities", api.replace(NAME, &PostParams::default(), &map)).await.map(drop)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use operations::rotation::reason;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn names_an_object_that_is_refused_and_retries_the_others() {
+        for (code, expected) in
+            [(404, reason::BLOCKED), (403, reason::BLOCKED), (429, reason::IN_PROGRESS), (500, reason::IN_PROGRESS)]
+        {
+            let server = tower::service_fn(move |request: http::Request<kube::client::Body>| async move {
+                let code = if request.method() == http::Method::GET { 200 } else { code };
+                let body = json!({"metadata": {}, "status": "Failure", "code": code, "message": "the answer"});
+                http::Response::builder().status(code).body(kube::client::Body::from(body.to_string().into_bytes()))
+            });
+            let api = Api::namespaced_with(Client::new(server, "n"), "n", &ApiResource::erase::<Secret>(&()));
+            let (reason, message) =
+                remainder(1, &[("Secret n/s".into(), rewrite_object(&api, "s").await.unwrap())]).unwrap();
+            assert!(
+                reason == expected && message.contains("Secret n/s") && message.contains("the answer"),
+                "{message}"
+            );
+        }
+    }
 }

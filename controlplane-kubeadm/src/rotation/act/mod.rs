@@ -5,29 +5,29 @@ mod clean_up;
 mod publish;
 mod replace;
 mod secrets;
+mod snapshot;
+mod start;
 
 use cluster_api::{
     conditions::{ConditionUpdate, types::READY, update_conditions},
+    paused,
     v1beta2::Cluster,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::{ResourceExt, api::ListParams};
 use manager::{
-    ObjectKey, ReconcileError, fault,
+    ReconcileError, fault,
     workload::{ConnectError, WorkloadClient},
 };
 use operations::{
-    CredentialRotation, EtcdBackup,
+    CredentialRotation,
     rotation::{CredentialRotationStatus, Step, reason},
 };
-use serde_json::json;
 
 use super::{
     RotationReconciler,
-    decide::{Action, Report, blocked, waiting},
+    decide::{Action, Facts, Report, blocked, waiting},
     observe::Observed,
-    record::{Record, State},
 };
+use crate::credentials::record::State;
 
 /// The names of all effects of this controller.
 pub const EFFECTS: &[&str] = &[
@@ -38,7 +38,6 @@ pub const EFFECTS: &[&str] = &[
     "request-snapshot",
     "rotate-kubeconfig",
     "publish-authorities",
-    "roll-workers",
     "evict-pod",
     "rewrite-object",
     "drop-authorities",
@@ -48,29 +47,43 @@ pub const EFFECTS: &[&str] = &[
 /// Result of a step: what it waits for, or `None` if it has ended.
 type Progress = Result<Option<Report>, ReconcileError>;
 
+/// Reports a write that the management cluster refuses, because only a person can change that.
+fn unless_refused(written: Result<(), ReconcileError>) -> Progress {
+    match written {
+        Err(error) if error.is_rejected() => {
+            Ok(Some(blocked(format!("{error}. Permit this write, or abort the rotation"))))
+        }
+        written => written.map(|()| None),
+    }
+}
+
 impl RotationReconciler {
     pub(super) async fn act(&self, observed: &Observed, state: Option<&State>, action: Action) -> Progress {
         match (action, state) {
             (Action::Wait(report), _) => Ok(Some(report)),
             (Action::Start, _) | (_, None) => self.start(observed).await,
-            (Action::Record(record), Some(state)) => self.record(observed, state, *record).await.map(|()| None),
-            (Action::WriteSecrets, Some(state)) => self.write_secrets(observed, state).await.map(|()| None),
-            (Action::ReplaceWorkers(names), Some(state)) => {
-                self.replace_workers(observed, state, &names).await.map(Some)
-            }
+            (Action::Record(record), Some(state)) => unless_refused(self.record(observed, state, *record).await),
+            (Action::WriteSecrets, Some(state)) => unless_refused(self.write_secrets(observed, state).await),
+            (Action::ReplaceWorkers(names), Some(state)) => self.replace_workers(observed, state, &names).await,
             (Action::Perform, Some(state)) => {
                 let mut next = observed.facts.advanced(&state.record);
                 let rest = match state.record.step {
-                    Step::TakeSnapshot => self.take_snapshot(observed, &state.record).await,
+                    Step::TakeSnapshot => match self.take_snapshot(observed, state).await? {
+                        None if state.record.written().is_none() => self.check_start(observed, state).await,
+                        rest => Ok(rest),
+                    },
                     Step::Publish => self.publish(observed, state, &mut next.newest_pod).await,
                     Step::EvictPods => self.evict_pods(observed, &state.record).await,
                     Step::CleanUp => self.clean_up(observed, state).await,
                     _ => self.check(observed, state, &mut next.evidence).await,
                 }?;
-                if rest.is_none() {
-                    self.record(observed, state, next).await?;
+                if rest.is_some() {
+                    return Ok(rest);
                 }
-                Ok(rest)
+                if next.step == Step::Done {
+                    self.request_last_snapshot(observed).await?;
+                }
+                unless_refused(self.record(observed, state, next).await)
             }
         }
     }
@@ -82,30 +95,6 @@ impl RotationReconciler {
         })
     }
 
-    /// Waits for a snapshot from after the beginning of the step, if the cluster has backups.
-    async fn take_snapshot(&self, observed: &Observed, record: &Record) -> Progress {
-        let backups = match self.writer.api::<EtcdBackup>(&observed.key.namespace).list(&ListParams::default()).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(None),
-            listed => listed?.items,
-        };
-        let backups = backups.into_iter().filter(|backup| backup.spec.cluster_name == observed.key.name);
-        let Some(backup) = backups.min_by_key(ResourceExt::creation_timestamp) else { return Ok(None) };
-        if backup.snapshots().first().is_some_and(|newest| newest.time.0 > record.step_since) {
-            return Ok(None);
-        }
-        // Times in objects have no fractions of seconds.
-        let time = Time(record.step_since + jiff::SignedDuration::from_secs(1));
-        if backup.spec.requested_at.as_ref().map(|it| it.0.as_second()) != Some(time.0.as_second()) {
-            let (key, patch) = (ObjectKey::of(&backup), json!({"spec": {"requestedAt": time}}));
-            fault::around("request-snapshot", self.writer.merge_unchecked::<EtcdBackup>(&key, &patch)).await?;
-        }
-        let message = format!(
-            "Waiting for a snapshot of EtcdBackup {}; `kubectl basalt backups` shows its state",
-            backup.name_any()
-        );
-        Ok(Some(waiting(message)))
-    }
-
     /// Makes the Cluster the owner of a rotation.
     pub(super) async fn own(&self, rotation: &CredentialRotation, cluster: &Cluster) -> Result<(), ReconcileError> {
         let Some(patch) = operations::ownership(&rotation.metadata, cluster) else { return Ok(()) };
@@ -115,18 +104,20 @@ impl RotationReconciler {
     pub(super) async fn write_status(
         &self,
         rotation: &CredentialRotation,
-        record: Option<&Record>,
+        facts: Option<&Facts>,
         (reason, message): &Report,
     ) -> Result<(), ReconcileError> {
         let mut status: CredentialRotationStatus = rotation.status.clone().unwrap_or_default();
         let mut message = message.clone();
-        if let Some(record) = record {
+        // A Machine that cannot be replaced must not be deleted, and a paused rotation replaces none.
+        let holds = *reason == reason::CREDENTIALS_WRONG || paused::is_paused(None, &rotation.metadata);
+        status.control_plane_revision =
+            facts.map_or(status.control_plane_revision, Facts::demanded_revision).filter(|_| !holds);
+        if let Some(record) = facts.and_then(|facts| facts.record.as_ref()) {
             let runs = record.step != Step::Done;
             (status.serial, status.stage, status.step) = (Some(record.serial), Some(record.stage), Some(record.step));
-            status.evidence.clone_from(&record.evidence);
-            // A Machine that cannot be replaced must not be deleted.
-            let requires = |revision: &i64| *revision > 0 && runs && *reason != reason::CREDENTIALS_WRONG;
-            status.control_plane_revision = Some(record.control_plane_revision).filter(requires);
+            let is_of_earlier_run = !runs && ![reason::COMPLETED, reason::ABORTED].contains(reason);
+            status.evidence = if is_of_earlier_run { Vec::new() } else { record.evidence.clone() };
             if runs {
                 let back = if record.aborted { " of the way back" } else { "" };
                 message = format!("{:?}{back}: {message}", record.stage);

@@ -3,19 +3,20 @@
 use crypto::pki;
 use jiff::Timestamp;
 use k8s_openapi::{ByteString, api::core::v1::ConfigMap};
-use kube::{
-    Api, Client, ResourceExt,
-    api::{ListParams, PostParams},
-};
+use kube::{Api, Client, ResourceExt, api::ListParams};
 use kubeadm::kubeconfig;
 use manager::{ReconcileError, fault, secrets::text};
 use operations::rotation::{Credential, Stage};
 
 use super::{
-    super::{RotationReconciler, decide::listed, keys::Generations, observe::Observed, record::State},
+    super::{RotationReconciler, decide::listed, observe::Observed},
     Progress,
     replace::control_plane_pods,
-    waiting,
+    unless_refused, waiting,
+};
+use crate::{
+    credentials::{keys::Generations, record::State},
+    workload::publish_for_joins,
 };
 
 impl RotationReconciler {
@@ -27,12 +28,12 @@ impl RotationReconciler {
         newest_pod: &mut Option<Timestamp>,
     ) -> Progress {
         let stage = state.record.stage;
-        if let Some(both) = state.get(Credential::ClusterCA) {
-            self.publish_kubeconfig(observed, &both, stage).await?;
+        if let Some((both, for_joins)) = state.get(Credential::ClusterCA).zip(state.authorities_for_joins()) {
+            if let Some(refusal) = unless_refused(self.publish_kubeconfig(observed, &both, stage).await)? {
+                return Ok(Some(refusal));
+            }
             let client = self.connect(observed).await?;
-            // Workers that join in Switch trust only the new CA, so that Drop need not replace them.
-            let for_workers = both.at(Some(if stage == Stage::Trust { stage } else { Stage::Drop }));
-            publish_for_joins(client.client(), &for_workers.certificate).await?;
+            fault::around("publish-authorities", publish_for_joins(client.client(), &for_joins)).await?;
             let behind = namespaces_without(client.client(), &both.at(Some(stage)).certificate).await?;
             if !behind.is_empty() {
                 return Ok(Some(waiting(format!(
@@ -73,24 +74,6 @@ impl RotationReconciler {
         secret.data.get_or_insert_default().insert("value".to_owned(), ByteString(renewed.into_bytes()));
         fault::around("rotate-kubeconfig", self.replace(&secret)).await
     }
-}
-
-/// A join waits for a missing signature, but fails with an outdated one, so the same update removes them.
-async fn publish_for_joins(client: &Client, bundle: &str) -> Result<(), ReconcileError> {
-    let api = Api::<ConfigMap>::namespaced(client.clone(), "kube-public");
-    let mut map = api.get("cluster-info").await?;
-    let stored = map.data.get_or_insert_default().remove("kubeconfig").unwrap_or_default();
-    if kubeconfig::authorities(&stored) == bundle {
-        return Ok(());
-    }
-    let changed = kubeconfig::with_authorities(&stored, bundle)
-        .ok_or_else(|| ReconcileError::transient("ConfigMap kube-public/cluster-info has no kubeconfig"))?;
-    let data = map.data.get_or_insert_default();
-    data.retain(|key, _| !key.starts_with("jws-kubeconfig-"));
-    data.insert("kubeconfig".to_owned(), changed);
-    Ok(fault::around("publish-authorities", api.replace("cluster-info", &PostParams::default(), &map))
-        .await
-        .map(drop)?)
 }
 
 /// Returns the namespaces whose pods would get other CAs.

@@ -149,6 +149,8 @@ enum Run {
     InPlace,
     /// The workers belong to a `MachinePool`.
     MachinePool,
+    /// Rotate, roll out, restore and repair one cluster.
+    Year,
     /// etcd runs outside of the cluster.
     ExternalEtcd,
     /// The key of the cluster's authority is kept outside.
@@ -345,6 +347,7 @@ const SCENARIOS: &[Scenario] = &[
         clusters: &[(34, 1, 1, BootFormat::Ignition)],
         run: Run::Rotation,
     },
+    Scenario { name: "a year of one cluster", clusters: &[(43, 1, 1, BootFormat::Ignition)], run: Run::Year },
     Scenario {
         name: "no write fails in a rollout of three behind a load balancer",
         clusters: &[(35, 3, 0, BootFormat::CloudConfig)],
@@ -473,7 +476,7 @@ impl Scenario {
                 guests == Guests::Memory
             }
             Run::AbortedRotation | Run::InPlace | Run::MachinePool => guests == Guests::Memory,
-            Run::Rollout { .. } | Run::Rotation | Run::ExternalEtcd | Run::ExternalAuthority => {
+            Run::Rollout { .. } | Run::Rotation | Run::Year | Run::ExternalEtcd | Run::ExternalAuthority => {
                 guests == Guests::Sandbox
             }
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
@@ -489,7 +492,7 @@ impl Scenario {
         match self.run {
             Run::Conformance if guests == Guests::Sandbox => &[Need::Backup],
             Run::Recovery | Run::LostManagement => &[Need::Backup, Need::Minio],
-            Run::RecoveryObstacles | Run::Rotation => &[Need::Backup],
+            Run::RecoveryObstacles | Run::Rotation | Run::Year => &[Need::Backup],
             Run::Manual => &[Need::Jq],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
@@ -582,6 +585,7 @@ impl Scenario {
             Run::EtcdRotation => rotation::of_etcd_authority(environment, &shapes[0], progress).await?,
             Run::AbortedRotation => rotation::moved_and_aborted(environment, &shapes[0], progress).await?,
             Run::Rotation => rotation::of_everything(environment, &shapes[0], progress).await?,
+            Run::Year => rotation::year::run(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::InPlace => in_place::run(environment, &shapes[0], progress).await?,
             Run::MachinePool => machine_pool::run(environment, &shapes[0], progress).await?,

@@ -1,6 +1,7 @@
 # Effects and single crash points that the life of a cluster with one control plane machine and one worker does not
 # reach, and what would reach them. Scaling reaches some of them, and the simulation others.
 adopt-machine: machines that are older than their control plane
+assume-off: a recovery; crashed with --soak
 begin-update: an update in place; crashed in its own scenario
 cluster-delete-rule: a rule needs two control plane machines
 cluster-endpoint: the manifests set the endpoint
@@ -13,6 +14,7 @@ delete-leftover: a machine that is deleted while it is created
 delete-nodes: a recovery; crashed with --soak
 delete-objects: more than ten changes of a cluster with a backup
 delete-snapshot: a recovery; crashed with --soak
+delete-worker: a recovery; crashed with --soak
 disks-adopt: volumes of VMs of old templates
 disks-create: the next process waits minutes for the volume; crashed with --soak
 disks-grow: a higher quantityGB
@@ -85,6 +87,7 @@ repair-quorum: a recovery; crashed with --soak
 replace-data-secret: a data Secret that was deleted
 request-snapshot: a rotation; crashed with --soak
 request-update: an update in place; crashed in its own scenario
+restore-authorities: a recovery; crashed with --soak
 rewrite-object: a rotation; crashed with --soak
 roll-workers: a rotation; crashed with --soak
 rotate-kubeconfig: a rotation; crashed with --soak

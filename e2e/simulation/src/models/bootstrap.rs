@@ -50,6 +50,11 @@ impl Bootstrap {
         }
         // After a move, the Secret exists.
         if self.store.get(SECRET, name).is_none() {
+            if self.store.get(SECRET, "c-etcd").is_some()
+                && ["c-sa", "c-kubeconfig"].iter().any(|name| self.store.get(SECRET, name).is_none())
+            {
+                return;
+            }
             let revision = self.store.get(SECRET, "c-ca").map(|ca| ca["metadata"]["annotations"][REVISION].clone());
             if let Some(revision) = revision.filter(Value::is_string) {
                 self.store.merge(KUBEADM_CONFIG, name, json!({"metadata": {"annotations": {REVISION: revision}}}));

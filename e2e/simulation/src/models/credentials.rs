@@ -5,14 +5,17 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use controlplane_kubeadm::workload::probe::{Answer, KUBELET_PORT, Request, Server};
 use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair};
-use kubeadm::kubeconfig;
+use kubeadm::{
+    encryption::{Configuration, Encrypted},
+    kubeconfig,
+};
 use manager::clock::Clock;
 use operations::rotation::Credential::{self, ClusterCA, EncryptionKey, EtcdCA, FrontProxyCA, ServiceAccountKey};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{
-    Model,
+    Model, databases,
     keyring::{self, Keyring, Values, entry},
     workload::WorkloadCluster,
 };
@@ -22,6 +25,7 @@ use crate::{
     store::{Store, is_deleting, text},
 };
 
+const SECRETS: &str = "/registry/secrets/kube-system/";
 const ROOT: &str = "kube-root-ca.crt";
 const AUTHENTICATION: &str = "extension-apiserver-authentication";
 /// Entries of that `ConfigMap`.
@@ -86,11 +90,26 @@ impl Credentials {
     }
 
     /// Returns the keys of etcd with their values.
-    pub fn stored(&self) -> Vec<(String, String)> {
-        let stored = self.state.lock().stored.clone().into_iter();
-        let secrets = stored
-            .map(|(name, key)| (format!("/registry/secrets/kube-system/{name}"), format!("k8s:enc:aescbc:v1:{key}:")));
-        secrets.chain([("/registry/namespaces/kube-system".to_owned(), String::new())]).collect()
+    pub fn stored(&self) -> databases::Values {
+        let encrypt = |(name, key): (&String, &String)| {
+            let value = Configuration::parse(key.as_bytes())?.only_writing_key()?.encrypt(b"", b"k8s\0")?;
+            Some((format!("{SECRETS}{name}"), value))
+        };
+        let namespace = ("/registry/namespaces/kube-system".to_owned(), Vec::new());
+        self.state.lock().stored.iter().filter_map(encrypt).chain([namespace]).collect()
+    }
+
+    /// Takes over the Secrets of a database that a host starts on.
+    pub fn load(&self, host: &str, values: &databases::Values) {
+        let keyring = keyring::read(&self.management.get(SECRET, host).unwrap_or_default());
+        let key_of = |(path, value): (&String, &Vec<u8>)| {
+            let value = Encrypted::parse(b"", value)?;
+            let decrypts =
+                |key: &&String| Configuration::parse(key.as_bytes()).and_then(|key| key.decrypt(&value)).is_some();
+            let key = keyring[&EncryptionKey].accepted.iter().find(decrypts);
+            Some((path.strip_prefix(SECRETS)?.to_owned(), key.cloned().unwrap_or_default()))
+        };
+        self.state.lock().stored = values.iter().filter_map(key_of).collect();
     }
 
     /// Returns the keyrings of the control plane.
@@ -154,6 +173,10 @@ impl Credentials {
             let info = kubeconfig::with_authorities(empty, &bundle).unwrap_or_default();
             self.publish("kube-public", "cluster-info", "kubeconfig", &info);
         }
+        let for_joins = kubeconfig::authorities(&self.published("kube-public", "cluster-info", "kubeconfig"));
+        if values(&for_joins).accepts(leader[&ClusterCA].used()) {
+            self.workload.permit_joins();
+        }
         self.publish("kube-system", ROOT, "ca.crt", &bundle);
         for (credential, key) in AUTHORITIES {
             let mut bundle = self.published("kube-system", AUTHENTICATION, key);
@@ -198,7 +221,8 @@ impl Credentials {
     fn read_kubeconfig(&self, state: &mut State) {
         let text =
             self.management.get(SECRET, "c-kubeconfig").map(|secret| entry(&secret, "value")).unwrap_or_default();
-        if text != state.kubeconfig.0 {
+        // Clients keep their copy of a deleted Secret.
+        if text != state.kubeconfig.0 && !text.is_empty() {
             let (authorities, client) =
                 (values(&kubeconfig::authorities(&text)), kubeconfig::client_certificates(&text).concat());
             let issuer =

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use cluster_api::labels::REMEDIATE_MACHINE;
+use cluster_api::labels::{REMEDIATE_MACHINE, SKIP_REMEDIATION};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ impl HealthCheck {
 
     fn check(&mut self, machine: &Value, now: Instant) {
         let (name, node) = (text(machine, "/metadata/name"), text(machine, "/status/nodeRef/name"));
-        if is_deleting(machine) {
+        if is_deleting(machine) || machine["metadata"]["annotations"].get(SKIP_REMEDIATION).is_some() {
             self.unhealthy_since.remove(name);
             return;
         }

@@ -11,12 +11,14 @@ use super::{
     workload::{Defect, WorkloadCluster},
 };
 use crate::{
-    kinds::{CLUSTER, MACHINE, SECRET, SIM_CLUSTER, SIM_MACHINE},
+    kinds::{CLUSTER, DCS_POOL, MACHINE, SECRET, SIM_CLUSTER, SIM_MACHINE},
     random::SeededRandom,
-    store::{Store, flag, is_deleting, items, secret_value, text},
+    store::{Store, finalizers, flag, is_deleting, items, secret_value, text},
 };
 
 const FINALIZER: &str = "infrastructure.cluster.x-k8s.io/sim";
+/// Annotation of a machine whose host has failed, so that it cannot be deleted.
+pub const FAILED_HOST: &str = "failed-host";
 /// Minimum and maximum duration of an operation.
 const DURATION: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
@@ -74,7 +76,7 @@ impl Infrastructure {
         let owner = items(machine, "/metadata/ownerReferences").find(|owner| owner["kind"] == "Machine");
         let Some(owner) = owner.and_then(|owner| self.store.get(MACHINE, text(owner, "/name"))) else { return };
         let secret = text(&owner, "/spec/bootstrap/dataSecretName");
-        if secret.is_empty() {
+        if secret.is_empty() || !self.has_address(machine, &owner) {
             return;
         }
         self.store.add_finalizer(SIM_MACHINE, machine, FINALIZER);
@@ -91,9 +93,36 @@ impl Infrastructure {
         self.store.merge_status(SIM_MACHINE, name, json!({"initialization": {"provisioned": true}}));
     }
 
+    /// A machine holds an address of its pool while it has the finalizer.
+    fn free_addresses(&self, pool: &Value) -> Option<u64> {
+        let holds = |machine: &&Arc<Value>| {
+            machine["spec"]["ipHostPoolRef"]["name"] == pool["metadata"]["name"] && !finalizers(machine).is_empty()
+        };
+        Some(
+            pool["spec"]["size"]
+                .as_u64()?
+                .saturating_sub(self.store.list(SIM_MACHINE).iter().filter(holds).count() as u64),
+        )
+    }
+
+    /// Reports a full pool as the DCS provider does, and as core repeats it.
+    fn has_address(&self, machine: &Value, owner: &Value) -> bool {
+        const EXHAUSTED: &str = "IPPoolExhausted";
+        let Some(pool) = self.store.get(DCS_POOL, text(machine, "/spec/ipHostPoolRef/name")) else { return true };
+        let has_address = !finalizers(machine).is_empty() || self.free_addresses(&pool) != Some(0);
+        let (status, reason) = if has_address { ("True", "Ready") } else { ("False", EXHAUSTED) };
+        for (kind, object, type_) in [(SIM_MACHINE, machine, "Ready"), (MACHINE, owner, "InfrastructureReady")] {
+            if items(object, "/status/conditions").any(|condition| condition["reason"] == EXHAUSTED) == has_address {
+                self.store.set_conditions(kind, object, &[(type_, status, reason)]);
+            }
+        }
+        has_address
+    }
+
     fn delete_machine(&mut self, machine: &Value) {
         let name = text(machine, "/metadata/name");
-        if !self.is_finished(&format!("end of {name}")) {
+        if machine["metadata"]["annotations"].get(FAILED_HOST).is_some() || !self.is_finished(&format!("end of {name}"))
+        {
             return;
         }
         if self.store.get(CLUSTER, "c").is_none_or(|cluster| is_deleting(&cluster)) {
@@ -112,6 +141,12 @@ impl Model for Infrastructure {
         }
         for machine in self.store.list(SIM_MACHINE) {
             self.reconcile_machine(&machine);
+        }
+        for pool in self.store.list(DCS_POOL) {
+            let free = self.free_addresses(&pool);
+            if pool["status"]["free"].as_u64() != free {
+                self.store.merge_status(DCS_POOL, text(&pool, "/metadata/name"), json!({"free": free}));
+            }
         }
         let now = Instant::now();
         self.operations.values().filter(|end| **end > now).min().map(|end| *end - now)

@@ -6,11 +6,11 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use crypto::pki::{self, KeyPair};
 use kubeadm::encryption;
 use operations::rotation::Credential;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::{
     kinds::SECRET,
-    store::{Store, items, secret_value, text},
+    store::{Store, items, secret_value},
 };
 
 /// The Secret of each credential, and its entry with the values that are accepted.
@@ -31,11 +31,16 @@ pub fn copy(store: &Store) -> Map<String, Value> {
     entries.filter(|(_, value)| value.is_string()).collect()
 }
 
+/// Returns a configuration for encryption.
+pub fn with_key(key: &Value) -> Value {
+    json!({"resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}]}]})
+}
+
 pub fn entry(secret: &Value, name: &str) -> String {
     String::from_utf8_lossy(&secret_value(secret, name)).into_owned()
 }
 
-/// The values of one credential: certificates, IDs of keys for tokens, or names of keys for encryption.
+/// The values of one credential: certificates, IDs of keys for tokens, or configurations with one key for encryption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Values {
     /// The first one signs or encrypts.
@@ -68,7 +73,7 @@ pub fn read(secret: &Value) -> Keyring {
             Credential::EncryptionKey => {
                 let configuration: Value = serde_json::from_str(&public).unwrap_or_default();
                 let keys = items(&configuration["resources"][0]["providers"][0], "/aescbc/keys");
-                keys.map(|key| text(key, "/name").to_owned()).collect()
+                keys.map(|key| with_key(key).to_string()).collect()
             }
             Credential::ServiceAccountKey => pki::split(&public).iter().map(id).collect(),
             _ => pki::split(&public),

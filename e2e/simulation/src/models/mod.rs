@@ -2,10 +2,11 @@
 //!
 //! Other models of `e2e/` are not used here: they need sockets, threads or real time, and a world may take only 30 ms.
 
-pub mod backup;
 pub mod bootstrap;
+pub mod bucket;
 pub mod core;
 pub mod credentials;
+pub mod databases;
 pub mod deployment;
 pub mod etcd;
 pub mod health_check;

@@ -212,9 +212,7 @@ impl EtcdConnection for ModelConnection {
         let connection = &*self;
         let scan = move || {
             let stored = connection.pods.credentials.iter().flat_map(|credentials| credentials.stored());
-            stored
-                .filter(|(key, _)| key.starts_with(folder))
-                .for_each(|(key, value)| visit(key.as_bytes(), value.as_bytes()));
+            stored.filter(|(key, _)| key.starts_with(folder)).for_each(|(key, value)| visit(key.as_bytes(), &value));
             Ok(())
         };
         connection.pods.call("read values", &connection.node, scan).boxed()

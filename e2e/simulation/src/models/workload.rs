@@ -120,6 +120,8 @@ struct State {
     expendable: Option<String>,
     /// Hosts in the plan of a restore that a user has confirmed.
     given_up: BTreeSet<String>,
+    /// Whether a restore has brought back a `cluster-info` that may lack the CA of the API server.
+    refuses_joins: bool,
     hosts: BTreeMap<String, Host>,
     etcd: Etcd,
 }
@@ -408,7 +410,8 @@ impl WorkloadCluster {
     /// Joins the cluster if it accepts the bootstrap token. Returns the next stage.
     fn join(&self, state: &mut State, name: &str, host: &Host) -> Stage {
         let Command::Join { token, control_plane } = &host.command else { return host.stage };
-        if let Err(reason) = self.check_token(token) {
+        let discovery = if state.refuses_joins { Err("cluster-info has another CA") } else { self.check_token(token) };
+        if let Err(reason) = discovery {
             if host.join_deadline > Instant::now() {
                 return Stage::Joining;
             }

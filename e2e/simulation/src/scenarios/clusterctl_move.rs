@@ -8,8 +8,8 @@ use tokio::time::sleep;
 
 use crate::{
     kinds::{
-        CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, DEPLOYMENT, KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE,
-        ROTATION, SECRET, SIM_CLUSTER, SIM_MACHINE, SIM_TEMPLATE,
+        BACKUP, CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, DEPLOYMENT, KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE,
+        MACHINE, RESTORE, ROTATION, SECRET, SIM_CLUSTER, SIM_MACHINE, SIM_TEMPLATE,
     },
     random::SeededRandom,
     store::{Kind, Store, is_deleting, text},
@@ -25,6 +25,8 @@ const CONTROL_PLANE_ORDER: &[Kind] = &[
     SIM_TEMPLATE,
     KUBEADM_CONTROL_PLANE,
     ROTATION,
+    BACKUP,
+    RESTORE,
     DEPLOYMENT,
     MACHINE,
     KUBEADM_CONFIG,
@@ -49,6 +51,13 @@ pub(super) async fn run(world: &World, random: &SeededRandom, keeps_owners: bool
 
 /// Moves a cluster with a control plane. Like `clusterctl`, it first waits until each Machine has a Node.
 pub(super) async fn with_control_plane(world: &World, random: &SeededRandom) {
+    while !attempt(world, random).await {
+        sleep(random.between(Duration::from_secs(1), 3 * KIND_INTERVAL)).await;
+    }
+}
+
+/// Pauses such a cluster, and returns whether it could be moved.
+pub(super) async fn attempt(world: &World, random: &SeededRandom) -> bool {
     let is_settled = |machine: &Value| !is_deleting(machine) && !text(machine, "/status/nodeRef/name").is_empty();
     let recreate = async {
         sleep(PAUSE / 2).await;
@@ -59,10 +68,7 @@ pub(super) async fn with_control_plane(world: &World, random: &SeededRandom) {
         }
         false
     };
-    if !tokio::join!(world.pause(PAUSE), recreate).1 {
-        sleep(random.between(Duration::from_secs(1), 3 * KIND_INTERVAL)).await;
-        Box::pin(with_control_plane(world, random)).await;
-    }
+    tokio::join!(world.pause(PAUSE), recreate).1
 }
 
 /// Removes the finalizers of all objects, deletes them, and creates them with new UIDs and without status. Does nothing

@@ -28,8 +28,10 @@ use crate::{
     world::World,
 };
 
+mod backed_up;
 mod checks;
 mod mistakes;
+pub(crate) mod operations;
 pub(super) mod recovery;
 pub(super) mod rotation;
 
@@ -170,6 +172,9 @@ async fn delete_first_machine(world: &World, random: &SeededRandom) -> Result<()
     world.wait_until("converges", TIMEOUT, || is_decided().then_some(()).ok_or("no Machine follows".into())).await?;
     // The provider may have seen a Node before it saw the deletion.
     if !has_successor() {
+        if !world.journal.entries().iter().any(|entry| entry.action == format!("create nodes/{name}")) {
+            return Err(Violation::new("converges", "a cluster that never had a Node counts as having served"));
+        }
         world.user.merge(KUBEADM_CONTROL_PLANE, "cp", json!({"metadata": {"annotations": {SERVED: null}}}));
     }
     Ok(())

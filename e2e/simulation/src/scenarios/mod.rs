@@ -10,6 +10,7 @@ mod user;
 
 use futures::future::BoxFuture;
 
+pub use self::control_plane::operations::overlaps;
 use crate::{faults::RunSize, journal::Violation, world::World};
 
 #[derive(Clone, Copy)]
@@ -31,6 +32,7 @@ pub const ALL: &[Scenario] = &[
     control_plane::SCENARIO,
     control_plane::recovery::SCENARIO,
     control_plane::rotation::SCENARIO,
+    control_plane::operations::SCENARIO,
     dcs::SCENARIO,
     causes::SCENARIO,
 ];

@@ -31,7 +31,7 @@ fn corrected_mistake(healthy: usize, age: i64) -> Facts {
 fn removes_an_outdated_machine_that_never_became_a_node_first(#[case] healthy: usize, #[case] max_surge: usize) {
     let facts = Facts { max_surge, ..corrected_mistake(healthy, 11) };
     let name = format!("m{}", healthy + 1);
-    assert_eq!(next(&facts).next, Ok(Step::Delete { machine: name, leadership_transfer: None, rollout: true }));
+    assert_eq!(next(&facts).next, Ok(Step::Delete { machine: name, rollout: true }));
     let young = Facts { max_surge, ..corrected_mistake(healthy, 9) };
     assert!(blocked(&young).is_blocked(), "it may still become one");
 }
@@ -92,7 +92,7 @@ fn continues_a_deletion_that_a_move_interrupted() {
         }
     }
     view(&mut facts).members.remove(1);
-    let expected = Step::Delete { machine: "m2".to_owned(), leadership_transfer: None, rollout: true };
+    let expected = Step::Delete { machine: "m2".to_owned(), rollout: true };
     assert_eq!(next(&facts).next, Ok(expected));
 }
 
@@ -203,12 +203,14 @@ fn updatable() -> Facts {
 #[case::without_the_gate(|facts: &mut Facts| facts.updates_in_place = false, false)]
 #[case::old_or_marked(|facts: &mut Facts| facts.machines[0].needs_replacement = true, false)]
 #[case::unhealthy(|facts: &mut Facts| set(&mut facts.machines[0], machine::SCHEDULER, false, "Failed"), false)]
+#[case::rotating(|facts: &mut Facts| facts.running.push(Operation::Trust), false)]
 #[case::one_too_many(|facts: &mut Facts| {
     facts.replicas = 2;
     facts.machines[1..].iter_mut().for_each(|machine| machine.rollout_reasons.clear());
 }, false)]
 fn updates_a_healthy_machine_in_place_of_its_deletion(#[case] change: fn(&mut Facts), #[case] is_updated: bool) {
     let mut facts = updatable();
+    view(&mut facts).leader = member(3).id;
     change(&mut facts);
     match next(&facts).next {
         Ok(Step::UpdateOrDelete { machine, .. }) if is_updated => assert_eq!(machine, "m1"),
@@ -222,9 +224,39 @@ fn completes_one_update_before_any_other_change() {
     use cluster_api::labels::{PENDING_HOOKS, UPDATE_IN_PROGRESS};
     let mut facts = updatable();
     facts.machines[2].annotations.insert(UPDATE_IN_PROGRESS.to_owned(), String::new());
-    assert_eq!(next(&facts).next, Ok(Step::UpdateOrDelete { machine: "m3".to_owned(), leadership_transfer: None }));
+    assert_eq!(next(&facts).next, Ok(Step::UpdateOrDelete { machine: "m3".to_owned() }));
     facts.machines[2].annotations.insert(PENDING_HOOKS.to_owned(), "Other,UpdateMachine".to_owned());
     for (replicas, updates_in_place) in [(3, true), (3, false), (5, true)] {
         assert_eq!(next(&Facts { replicas, updates_in_place, ..facts.clone() }).next, Err(Wait::Updating));
     }
+}
+
+#[test]
+fn keeps_the_leader_until_a_current_member_can_take_over() {
+    let mut facts = Facts { updates_in_place: false, ..updatable() };
+    assert_eq!(next(&facts).next, Ok(Step::Delete { machine: "m2".to_owned(), rollout: true }));
+    facts.machines[1].rollout_reasons.clear();
+    assert_eq!(next(&facts).next, Ok(Step::Delete { machine: "m1".to_owned(), rollout: true }));
+}
+
+#[test]
+fn deletes_no_machine_whose_successor_could_not_start() {
+    let successor_obstacle = Some("Secret c-sa is missing".to_owned());
+    let mut facts = Facts { updates_in_place: false, successor_obstacle, ..updatable() };
+    assert!(blocked(&facts).lines()[0].contains("Secret c-sa"));
+    assert!(matches!(next(&Facts { replicas: 1, ..facts.clone() }).next, Ok(Step::Delete { .. })), "it needs none");
+    unhealthy(&mut facts.machines[2]);
+    let decision = next(&facts);
+    assert!(
+        decision.next.is_err() && decision.owner_remediated["m3"].as_ref().unwrap().message.contains("Secret c-sa")
+    );
+}
+
+#[test]
+fn only_completes_a_deletion_while_a_restore_prepares() {
+    let mut facts = Facts { running: vec![Operation::Restore], receiver: Some("new".to_owned()), ..updatable() };
+    assert_eq!(next(&facts).next, Err(Wait::Restoring));
+    deleting(&mut facts, 1);
+    assert!(matches!(next(&facts).next, Ok(Step::RemovePreTerminateHook { removal: Some(_), .. })));
+    assert_eq!(next(&Facts { receiver: None, ..facts }).next, Err(Wait::Restoring));
 }

@@ -229,7 +229,7 @@ fn start_minio(environment: &Environment, user: &mut User<'_>) -> Result<Process
 }
 
 /// Waits until the backup has no problem, and returns the name of its newest snapshot.
-async fn newest_snapshot(environment: &mut Environment, user: &User<'_>) -> Result<String> {
+pub(super) async fn newest_snapshot(environment: &mut Environment, user: &User<'_>) -> Result<String> {
     let command = format!("until kubectl basalt backups {} > listed; do sleep 2; done; cat listed", user.shape.name);
     let listed = user.run(environment, &command).await?;
     Ok(listed.lines().nth(2).and_then(|row| row.split_whitespace().next()).context("no snapshot is listed")?.to_owned())
@@ -283,14 +283,14 @@ async fn lose_vms_while_counting(environment: &Environment, user: &User<'_>, etc
 }
 
 /// Creates a Secret, which is encrypted in etcd.
-async fn write(environment: &Environment, shape: &Shape, name: &str) -> Result<()> {
+pub(super) async fn write(environment: &Environment, shape: &Shape, name: &str) -> Result<()> {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "labels": {"written": ""}}});
     let kubectl = Kubectl::new(environment, shape).await?;
     kubectl.run(&["create", "--filename=-"], Some(secret.to_string().as_bytes())).await.map(drop)
 }
 
 /// Checks that the cluster has exactly these of the Secrets of [`write`].
-async fn expect(environment: &Environment, shape: &Shape, names: &[&str]) -> Result<()> {
+pub(super) async fn expect(environment: &Environment, shape: &Shape, names: &[&str]) -> Result<()> {
     let kubectl = Kubectl::new(environment, shape).await?;
     let get =
         ["get", "secrets", "--selector=written", "--request-timeout=5s", "--output=jsonpath={.items[*].metadata.name}"];

@@ -12,11 +12,14 @@ use crate::{
     crash_points::CrashPoint,
     environment::Environment,
     invariants,
-    scenarios::steps::{self, run_on},
+    scenarios::{
+        steps::{self, run_on},
+        workload::Kubectl,
+    },
     wait,
 };
 
-/// Refuses unusable snapshots, waits for a pool entry, a port and space, survives reboots, and ends with a rollout.
+/// Refuses unusable snapshots, waits for a pool entry, a port, space and a webhook, survives reboots, and ends with a rollout.
 pub async fn with_obstacles(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
     let mut user = User::new(environment, shape, progress)?;
@@ -26,9 +29,11 @@ pub async fn with_obstacles(environment: &mut Environment, shape: &Shape, progre
         .await?;
     user.values.push(("folder: clusters", "folder: small".to_owned()));
     write(environment, shape, "before").await?;
+    guard_pods(environment, shape, "create").await?;
     user.follow(environment, "age-keygen").await?;
     user.follow(environment, "folder: ").await?;
     let snapshot = newest_snapshot(environment, &user).await?;
+    guard_pods(environment, shape, "delete").await?;
     write(environment, shape, "after").await?;
     // The snapshot has the Node of a worker that no longer exists.
     steps::scale(environment, &mut user.shape, 1, 1, progress).await?;
@@ -71,6 +76,8 @@ pub async fn with_obstacles(environment: &mut Environment, shape: &Shape, progre
     reboot_when(environment, shape, &machine, "true").await?;
     // kubeadm is interrupted with the only copy of the data.
     reboot_when(environment, shape, &machine, "test -e /etc/kubernetes/manifests/etcd.yaml").await?;
+    waits(environment, &user, "Finishing", "pods.policy.example.com").await?;
+    guard_pods(environment, shape, "delete").await?;
     waits(environment, &user, "Completed", "").await?;
     expect(environment, shape, &["before"]).await?;
     steps::available(environment, &user.shape, progress).await?;
@@ -85,6 +92,21 @@ pub async fn with_obstacles(environment: &mut Environment, shape: &Shape, progre
     expect(environment, shape, &["before"]).await?;
     invariants::hold(environment, &user.shape).await?;
     steps::delete(environment, &user.shape, progress).await
+}
+
+/// Creates or deletes a webhook whose Service does not exist, so that no pod can be created.
+async fn guard_pods(environment: &Environment, shape: &Shape, verb: &str) -> Result<()> {
+    let webhook = json!({
+        "name": "pods.policy.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "failurePolicy": "Fail",
+        "clientConfig": {"service": {"namespace": "default", "name": "policy"}},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}],
+    });
+    let configuration = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": "policy"}, "webhooks": [webhook],
+    });
+    let kubectl = Kubectl::new(environment, shape).await?;
+    kubectl.run(&[verb, "--filename=-"], Some(configuration.to_string().as_bytes())).await.map(drop)
 }
 
 /// Each case spoils the snapshot or the settings, and names what the refusal must contain.
@@ -134,7 +156,8 @@ async fn refuse_unusable_snapshots(environment: &mut Environment, user: &User<'_
 /// Git applies the confirmed manifest again, also after its object was deleted. Then a restore is deleted while it runs.
 async fn apply_again(environment: &mut Environment, user: &User<'_>) -> Result<()> {
     let (name, before) = (&user.shape.name, machine_names(environment, &user.shape).await?);
-    user.run(environment, "kubectl apply --filename restore.json").await?;
+    user.run(environment, "kubectl apply --filename restore.json && kubectl replace --filename restore.json").await?;
+    user.run(environment, &format!("kubectl get etcdrestore {name} --output yaml | grep x-k8s.io/progress")).await?;
     waits(environment, user, "Completed", "").await?;
     user.run(environment, "kubectl delete --filename restore.json && kubectl apply --filename restore.json").await?;
     waits(environment, user, "Planning", "spec.confirm is not the ID of the current plan").await?;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api, Client, Config,
@@ -18,12 +19,17 @@ use serde_json::json;
 use tokio::task::{JoinHandle, JoinSet};
 use xtask::progress::Progress;
 
+use crate::{environment::Environment, providers::CONTROL_PLANE};
+
+/// A leader of etcd drops the writes that reach it while it hands over, which it gives up after a second.
+const HANDOVER: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 struct Tally {
     sent: usize,
-    failures: Vec<String>,
+    /// The beginning of each write that has failed, and its error.
+    failures: Vec<(Timestamp, String)>,
     slowest: Duration,
 }
 
@@ -31,6 +37,7 @@ pub struct Writer {
     config: Arc<Mutex<Config>>,
     tally: Arc<Mutex<Tally>>,
     task: JoinHandle<()>,
+    started: Timestamp,
 }
 
 async fn config(kubeconfig: &Path) -> Result<Config> {
@@ -59,18 +66,17 @@ impl Writer {
             for number in 0.. {
                 let (config, tally, started) = (current.lock().clone(), Arc::clone(&counted), Instant::now());
                 requests.spawn(async move {
+                    let began = Timestamp::now();
                     let written = write(config, number).await;
                     let mut tally = tally.lock();
                     (tally.sent, tally.slowest) = (tally.sent + 1, tally.slowest.max(started.elapsed()));
-                    tally
-                        .failures
-                        .extend(written.err().map(|error| format!("{:.0} {error:#}", jiff::Timestamp::now())));
+                    tally.failures.extend(written.err().map(|error| (began, format!("{error:#}"))));
                 });
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 while requests.try_join_next().is_some() {}
             }
         });
-        Ok(Self { config, tally, task })
+        Ok(Self { config, tally, task, started: Timestamp::now() })
     }
 
     /// Continues with another kubeconfig.
@@ -79,11 +85,30 @@ impl Writer {
         Ok(())
     }
 
-    /// Prints the figures, and fails if a write has.
-    pub fn finish(self, progress: &Progress) -> Result<()> {
+    /// Prints the figures. Each rollout must have transferred etcd's leadership once, and only etcd may have failed a write,
+    /// at such a moment.
+    pub fn finish(self, environment: &Environment, rollouts: usize, progress: &Progress) -> Result<()> {
+        let log = std::fs::read_to_string(environment.logs().join(format!("{}.log", CONTROL_PLANE.name)))?;
+        let times = log
+            .lines()
+            .filter(|line| line.contains(" transferee="))
+            .filter_map(|line| line.split(' ').next()?.parse().ok());
+        let transfers: Vec<Timestamp> = times.filter(|time| *time >= self.started).collect();
         let Tally { sent, failures, slowest } = &*self.tally.lock();
-        progress.line(format!("{} of {sent} writes failed; the slowest took {slowest:.1?}", failures.len()));
-        ensure!(*sent > 0 && failures.is_empty(), "writes failed:\n{}", failures[..failures.len().min(40)].join("\n"));
+        progress.line(format!(
+            "{} of {sent} writes failed; the slowest took {slowest:.1?}; transfers of leadership: {}",
+            failures.len(),
+            transfers.len()
+        ));
+        ensure!(transfers.len() == rollouts, "{rollouts} rollouts have transferred the leadership at {transfers:?}");
+        let is_at_transfer =
+            |began: &Timestamp| transfers.iter().any(|time| time.duration_since(*began).unsigned_abs() <= HANDOVER);
+        let others: Vec<_> = failures
+            .iter()
+            .filter(|(began, error)| !(is_at_transfer(began) && error.contains("etcdserver")))
+            .take(40)
+            .collect();
+        ensure!(*sent > 0 && others.is_empty(), "writes failed apart from the transfers at {transfers:?}: {others:#?}");
         Ok(())
     }
 }

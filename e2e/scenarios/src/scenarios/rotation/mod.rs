@@ -1,6 +1,7 @@
 //! Rollouts that clients do not notice, and rotations of credentials.
 
 mod client;
+pub mod year;
 
 use std::{fs, time::Duration};
 
@@ -53,18 +54,61 @@ pub async fn of_etcd_authority(environment: &mut Environment, shape: &Shape, pro
         )
     };
     let apply = format!("echo '{manifest}' | kubectl apply --filename -");
-    let edit =
-        [set("before"), format!("kubectl delete credentialrotation {name}"), apply.clone(), wait("CredentialsWrong")];
+    let edit = [
+        "echo 'stringData: {tls.key: edited}' > edited".to_owned(),
+        set("edited"),
+        format!("kubectl delete credentialrotation {name}"),
+        apply.clone(),
+        wait("CredentialsWrong"),
+    ];
     user.run(environment, &edit.join("\n")).await?;
-    user.run(environment, &[set("trusted"), wait("Completed"), apply].join("\n")).await?;
+    // The rotation overwrites the value of another stage.
+    user.run(environment, &[set("before"), wait("Completed"), apply].join("\n")).await?;
     let output = user
         .run(environment, &format!("kubectl get credentialrotation {name} --output jsonpath='{{.status}}'"))
         .await?;
     ensure!(output.contains("refuses the old one"), "the status is {output}");
     user.run(environment, &format!("{}\n! cmp --quiet before after && ! cmp --quiet trusted after", save("after")))
         .await?;
+
+    // Only the record knows that the first serial is used.
+    let again = format!(
+        "kubectl delete credentialrotation {name}
+         kubectl patch secret {name}-etcd --patch 'immutable: true'
+         ! kubectl basalt rotate {name} --credentials EtcdCA"
+    );
+    let output = user.run(environment, &again).await?;
+    ensure!(output.contains("is immutable") && !output.contains("are refused"), "{output}");
+    recognize_own_cluster(environment, &user).await?;
+    let renew = format!(
+        "kubectl delete secret {name}-kubeconfig
+         kubectl annotate kubeadmcontrolplane {name}-kcp example.com/renew=now
+         kubectl wait --for create --timeout 1m secret/{name}-kubeconfig"
+    );
+    user.run(environment, &renew).await?;
     invariants::hold(environment, shape).await?;
     steps::delete(environment, shape, progress).await
+}
+
+/// With the Node of a control plane Machine, the management cluster looks like one that manages itself.
+async fn recognize_own_cluster(environment: &mut Environment, user: &User<'_>) -> Result<()> {
+    let name = &user.shape.name;
+    let machine = steps::machines(environment, &user.shape).await?.pop().context("there is no Machine")?;
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": machine.node_name()}, "spec": {"providerID": machine.spec.provider_id}});
+    let restore = json!({
+        "apiVersion": "operations.cluster.x-k8s.io/v1alpha1", "kind": "EtcdRestore", "metadata": {"name": name},
+        "spec": {"clusterName": name, "snapshot": "20270131T030000Z"},
+    });
+    fs::write(user.dir.join("own.json"), manifests::list(&[node, restore]))?;
+    let commands = format!(
+        "kubectl create --filename own.json
+         kubectl basalt rotate {name} --credentials ClusterCA --until Drop --dry-run
+         kubectl wait etcdrestore/{name} --timeout 1m --for jsonpath='{{.status.conditions[0].reason}}=Blocked' --output json
+         kubectl delete --filename own.json"
+    );
+    let output = user.run(environment, &commands).await?;
+    ensure!(output.contains("may fail after Trust") && output.contains("The cluster manages itself"), "{output}");
+    Ok(())
 }
 
 /// A cluster is moved after Trust, and its rotation is aborted after Switch. Upstream's providers then replace no Machine.
@@ -123,7 +167,8 @@ async fn create(
     Ok(mirror)
 }
 
-/// No write fails while the control plane is replaced. With three machines, the pool is full and `maxSurge` is 0.
+/// No write fails while the control plane is replaced, except at the one change of etcd's leader.
+/// With three machines, the pool is full and `maxSurge` is 0.
 pub async fn rollout(
     environment: &mut Environment,
     shape: &Shape,
@@ -149,7 +194,7 @@ pub async fn rollout(
     let restart = format!("clusterctl alpha rollout restart kubeadmcontrolplane/{}-control-plane", shape.name);
     user.run(environment, &format!("{restart}\nkubectl wait --for delete --timeout 15m {}", old.join(" "))).await?;
     steps::available(environment, shape, progress).await?;
-    writer.finish(progress)?;
+    writer.finish(environment, 1, progress)?;
     steps::delete(environment, shape, progress).await
 }
 
@@ -157,6 +202,28 @@ pub async fn rollout(
 /// what they have read once. Afterwards the first credentials are refused.
 pub async fn of_everything(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let _mirror = create(environment, shape, |_| {}, progress).await?;
+    let user = begin_service(environment, shape, progress).await?;
+    let effects = EFFECTS.iter().copied().chain(["record-revision", "roll-workers", "stop-api-server"]);
+    environment.crash_points.arm(&CrashPoint::of(effects).collect::<Vec<_>>())?;
+
+    let writer = Writer::start(&steps::kubeconfig(environment, shape).await?).await?;
+    user.follow(environment, "--credentials all\n").await?;
+    writer.reload(&steps::kubeconfig(environment, shape).await?).await?;
+    let output = user.run(environment, &format!("! kubectl basalt rotate {} --until Drop", shape.name)).await?;
+    ensure!(output.contains("default/lasting have tokens of the old key"), "the token is not named:\n{output}");
+    let kubectl = Kubectl::new(environment, shape).await?;
+    kubectl.run(&["delete", "secret", "lasting"], None).await?;
+    user.run(environment, &format!("kubectl basalt rotate {}", shape.name)).await?;
+    disarm(environment).await?;
+    check_workloads(environment, shape).await?;
+    check_refusals(environment, &user).await?;
+    writer.finish(environment, 3, progress)?;
+    invariants::hold(environment, shape).await?;
+    steps::delete(environment, shape, progress).await
+}
+
+/// Begins the backups and the [`workloads`], and saves the first credentials.
+async fn begin_service<'a>(environment: &mut Environment, shape: &Shape, progress: &'a Progress) -> Result<User<'a>> {
     let mut user = User::new(environment, shape, progress)?;
     user.timeout = TIMEOUT;
     user.install(environment).await?;
@@ -172,25 +239,7 @@ pub async fn of_everything(environment: &mut Environment, shape: &Shape, progres
     );
     user.run(environment, &save).await?;
     readers_succeed(&Kubectl::new(environment, shape).await?).await?;
-    let effects = EFFECTS.iter().copied().chain(["record-revision", "stop-api-server"]);
-    environment.crash_points.arm(&CrashPoint::of(effects).collect::<Vec<_>>())?;
-
-    let writer = Writer::start(&kubeconfig).await?;
-    user.follow(environment, "--credentials all\n").await?;
-    writer.reload(&steps::kubeconfig(environment, shape).await?).await?;
-    let output = user.run(environment, &format!("! kubectl basalt rotate {} --until Drop", shape.name)).await?;
-    ensure!(output.contains("default/lasting have tokens of the old key"), "the token is not named:\n{output}");
-    let kubectl = Kubectl::new(environment, shape).await?;
-    kubectl.run(&["delete", "secret", "lasting"], None).await?;
-    let wait =
-        format!("kubectl wait credentialrotation/{} --timeout 1m --for jsonpath={{.status.stage}}=Drop", shape.name);
-    user.run(environment, &format!("{wait}\nkubectl basalt rotate {}", shape.name)).await?;
-    disarm(environment).await?;
-    check_workloads(environment, shape).await?;
-    check_refusals(environment, &user).await?;
-    writer.finish(progress)?;
-    invariants::hold(environment, shape).await?;
-    steps::delete(environment, shape, progress).await
+    Ok(user)
 }
 
 /// A Secret, a token that never ends, and pods on all Nodes that call the API server with the CAs and the token of their
@@ -232,7 +281,8 @@ async fn readers_succeed(kubectl: &Kubectl<'_>) -> Result<()> {
     // The pod of a deleted Node remains for a moment.
     wait::until(Duration::from_secs(120), async || {
         let logs = kubectl.run(&["logs", "--selector=app=reader", "--tail=1"], None).await;
-        let have_succeeded = logs.as_ref().is_ok_and(|logs| logs.lines().eq(["200/0"; 2]));
+        let have_succeeded =
+            logs.as_ref().is_ok_and(|logs| logs.lines().count() >= 2 && logs.lines().all(|line| line == "200/0"));
         Ok(wait::met(have_succeeded, || format!("the last calls of the pods: {logs:?}")))
     })
     .await

@@ -22,6 +22,10 @@ impl WorkloadCluster {
         self.state.lock().hosts.keys().find(|host| address(host) == at).cloned()
     }
 
+    pub fn permit_joins(&self) {
+        self.state.lock().refuses_joins = false;
+    }
+
     pub fn is_receiving(&self, host: &str) -> bool {
         self.state.lock().hosts.get(host).is_some_and(|host| host.stage == Stage::Receiving)
     }
@@ -32,6 +36,7 @@ impl WorkloadCluster {
         let Some(host) = state.hosts.get_mut(name) else { return };
         host.stage = Stage::Running;
         let host = host.clone();
+        state.refuses_joins = true;
         state.etcd.create(name);
         self.check_one_cluster(state);
         self.create_node(name, &host);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_api::labels::{CLONED_FROM_NAME, DEPLOYMENT_NAME};
+use cluster_api::labels::CLONED_FROM_NAME;
 use controlplane_kubeadm::api::names::FINALIZER;
 use serde_json::Value;
 
@@ -10,6 +10,7 @@ use super::TIMEOUT;
 use crate::{
     journal::Violation,
     kinds::{KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, SECRET, SIM_MACHINE, SIM_TEMPLATE},
+    models::{deployment::is_worker, infrastructure::FAILED_HOST},
     store::{Kind, Store, finalizers, flag, is_deleting, is_true, items, text},
     world::World,
 };
@@ -61,7 +62,11 @@ pub(super) async fn wait_until_updated(world: &World, replicas: u64) -> Result<(
 }
 
 fn of_control_plane(store: &Store, kind: Kind) -> Vec<Arc<Value>> {
-    store.list(kind).into_iter().filter(|object| object["metadata"]["labels"].get(DEPLOYMENT_NAME).is_none()).collect()
+    let is_lost = |object: &Value| {
+        let host = store.get(SIM_MACHINE, text(object, "/metadata/name")).unwrap_or_default();
+        is_deleting(&host) && host["metadata"]["annotations"].get(FAILED_HOST).is_some()
+    };
+    store.list(kind).into_iter().filter(|object| !is_worker(object) && !is_lost(object)).collect()
 }
 
 /// Checks number, version and template of the Machines. Returns their names.

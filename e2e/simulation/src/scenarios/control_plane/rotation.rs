@@ -1,27 +1,21 @@
 //! All credentials are rotated. The provider crashes at an effect, and at that moment the user aborts the rotation, moves
 //! the cluster, or both. Consecutive seeds try all effects.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use cluster_api::labels::CLUSTER_NAME;
 use controlplane_kubeadm::rotation::EFFECTS;
 use futures::FutureExt;
 use jiff::SignedDuration;
-use kubeadm::encryption;
 use manager::fault::CrashPosition;
 use operations::rotation::{Credential, reason};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Configuration, TIMEOUT, checks::wait_until_updated, common, create_cluster, start};
+use super::{Configuration, TIMEOUT, backed_up, checks::wait_until_updated, common};
 use crate::{
     faults::RunSize,
     journal::{Done, Violation},
-    kinds::{
-        self, BACKUP, CONFIG_TEMPLATE, DEFINITION, DEPLOYMENT, KUBEADM_CONTROL_PLANE, MACHINE, ROTATION, SECRET,
-        SIGNING_REQUEST,
-    },
-    models::{backup::Backup, credentials::Credentials, deployment::Deployment},
+    kinds::{CONFIG_TEMPLATE, DEPLOYMENT, KUBEADM_CONTROL_PLANE, ROTATION, SECRET, SIGNING_REQUEST},
     random::SeededRandom,
     scenarios::{Scenario, clusterctl_move},
     store::{items, text},
@@ -31,13 +25,15 @@ use crate::{
 pub(in crate::scenarios) const SCENARIO: Scenario = Scenario {
     name: "rotation",
     size: RunSize { calls: 3000, events: 900, duration: Duration::from_secs(1200), instances: 2 },
-    worlds: EFFECTS.len() as u64,
+    worlds: EFFECTS.len() as u64 + 1,
     mistakes: Vec::new,
-    effects: || EFFECTS.to_vec(),
+    effects,
     run: |world| run(world).boxed(),
 };
 
-const ENCRYPTION_KEY: &str = "canary-of-the-encryption";
+fn effects() -> Vec<&'static str> {
+    [EFFECTS, &["roll-workers"]].concat()
+}
 
 /// Returns how often a rotation of all credentials has an effect, at least.
 fn occurrences(effect: &str) -> u64 {
@@ -53,8 +49,9 @@ async fn run(world: World) -> Done {
     let (random, seed) = (world.random.stream("story"), world.random.seed());
     let replicas = if random.one_in(8) { 3 } else { 1 };
     let max_surge = u64::from(replicas == 1 || random.one_in(2));
-    let credentials =
-        create(&world, &Configuration { replicas, max_surge, has_health_check: false, templates: 0 }).await?;
+    let configuration = Configuration { replicas, max_surge, has_health_check: false, templates: 0 };
+    let credentials = backed_up::create(&world, &configuration).credentials;
+    backed_up::begin_backups(&world, replicas).await?;
     let user = User { world: &world, random };
     if seed.is_multiple_of(4) {
         user.wait_a_year().await?;
@@ -63,7 +60,7 @@ async fn run(world: World) -> Done {
 
     // Six rounds have each effect with each position and each reaction.
     let (effect, round) =
-        (EFFECTS[usize::try_from(seed % SCENARIO.worlds).unwrap_or_default()], seed / SCENARIO.worlds);
+        (effects()[usize::try_from(seed % SCENARIO.worlds).unwrap_or_default()], seed / SCENARIO.worlds);
     let (position, reaction) = (CrashPosition::ALL[usize::from((seed + round / 3) % 2 == 1)], (seed + round) % 3);
     world.faults.arm(effect, position, 1 + user.random.below(occurrences(effect)));
     let react = async {
@@ -98,44 +95,6 @@ async fn run(world: World) -> Done {
         user.rotate_again().await?;
     }
     if seed.is_multiple_of(4) { Ok(()) } else { common::check_idle(&world).await }
-}
-
-/// Creates a cluster with a worker, backups and encrypted Secrets.
-async fn create(world: &World, configuration: &Configuration) -> Result<Arc<Credentials>, Violation> {
-    let (user, credentials) = (&world.user, Credentials::new(world.store("credentials"), &world.workload));
-    for kind in [DEPLOYMENT, BACKUP] {
-        user.within("").create(DEFINITION, kinds::definition(&kind));
-    }
-    start(world, configuration, Some(Arc::clone(&credentials)));
-    world.start_model("credentials", Arc::clone(&credentials));
-    world.start_controller("backup", Backup { store: world.store("backup"), workload: Arc::clone(&world.workload) });
-    world.start_controller("deployments", Deployment { store: world.store("deployments"), created: 0 });
-
-    world.journal.add_secret(ENCRYPTION_KEY);
-    let providers = json!([{"aescbc": {"keys": [{"name": "key1", "secret": ENCRYPTION_KEY}]}}]);
-    let data = json!({encryption::KEY: json!({"resources": [{"resources": ["secrets"], "providers": providers}]}).to_string()});
-    user.create(SECRET, json!({"metadata": {"name": encryption::secret_name("c")}, "stringData": data}));
-    create_cluster(user, configuration, false);
-    let server = json!({"extraArgs": [{"name": encryption::FLAG, "value": encryption::PATH}]});
-    user.merge(
-        KUBEADM_CONTROL_PLANE,
-        "cp",
-        json!({"spec": {"kubeadmConfigSpec": {"clusterConfiguration": {"apiServer": server}}}}),
-    );
-    user.create(BACKUP, json!({"metadata": {"name": "c"}, "spec": {"clusterName": "c", "keySecretName": "key"}}));
-    user.create(
-        CONFIG_TEMPLATE,
-        json!({"metadata": {"name": "md"}, "spec": {"template": {"spec": {"format": "cloud-config"}}}}),
-    );
-    let template = json!({"spec": {"bootstrap": {"configRef": CONFIG_TEMPLATE.reference("md")}}});
-    user.create(
-        DEPLOYMENT,
-        json!({"metadata": {"name": "md", "labels": {CLUSTER_NAME: "c"}}, "spec": {"template": template}}),
-    );
-    wait_until_updated(world, configuration.replicas).await?;
-    let has_node = || user.get(MACHINE, "worker-1").is_some_and(|it| !text(&it, "/status/nodeRef/name").is_empty());
-    world.wait_until("converges", TIMEOUT, || has_node().then_some(()).ok_or("the worker has no Node".into())).await?;
-    Ok(credentials)
 }
 
 struct User<'a> {
@@ -198,19 +157,27 @@ impl User<'_> {
         Ok(())
     }
 
-    /// A tool writes the original Secret again while the rotation waits.
+    /// A tool writes the original Secret again while the rotation waits, and once more after the rotation has corrected it.
     async fn revert_secret(&self, original: &Value) -> Done {
-        let (user, machines) = (&self.world.user, || self.world.workload.running());
-        let (current, before) = (user.get(SECRET, "c-etcd").unwrap_or_default(), machines());
-        user.merge(SECRET, "c-etcd", json!({"data": original["data"]}));
+        let user = &self.world.user;
+        let is_aborted = || user.get(ROTATION, "c").is_some_and(|rotation| rotation["spec"]["abort"] == true);
+        while !is_aborted() && self.report().0 != reason::CREDENTIALS_WRONG {
+            user.merge(SECRET, "c-etcd", json!({"data": original["data"]}));
+            sleep(Duration::from_secs(200)).await;
+        }
         if self.wait_for(reason::CREDENTIALS_WRONG, "c-etcd").await? {
+            let before = self.world.workload.running();
             user.merge(ROTATION, "c", json!({"spec": {"target": "Drop"}}));
             sleep(Duration::from_secs(300)).await;
-            if machines() != before {
+            if self.world.workload.running() != before {
                 return Err(Violation::new("credentials", "a Machine was replaced while a Secret was wrong"));
             }
         }
-        user.merge(SECRET, "c-etcd", json!({"data": current["data"]}));
+        user.merge(
+            SECRET,
+            "c-etcd",
+            json!({"metadata": {"annotations": {"controlplane.cluster.x-k8s.io/overwrite": ""}}}),
+        );
         Ok(())
     }
 

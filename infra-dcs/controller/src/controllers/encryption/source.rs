@@ -1,6 +1,8 @@
 //! Chooses the encryption configuration of a new control plane machine. It must have the keys of the existing ones.
 
-use crate::records::encryption::{KeysInUse, fingerprints};
+use kubeadm::encryption::{Configuration, Key};
+
+use crate::records::encryption::KeysInUse;
 
 /// The configurations that exist for a new machine.
 #[derive(Clone, Copy, Default)]
@@ -44,7 +46,8 @@ pub fn choose(candidates: Candidates<'_>, in_use: &[KeysInUse], has_data: bool) 
         (None, Some(secret)) => (Source::Secret, secret),
         (None, None) => return if in_use.is_empty() && !has_data { Source::New } else { Source::Missing },
     };
-    let readable = fingerprints(text, usize::MAX);
+    let configuration = Configuration::parse(text.as_bytes()).unwrap_or_default();
+    let readable: Vec<_> = configuration.keys().map(Key::fingerprint).collect();
     if in_use.iter().flat_map(|keys| &keys.keys).all(|key| readable.contains(key)) { source } else { Source::Changed }
 }
 

@@ -87,6 +87,8 @@ impl MachineReconciler {
             let has_media = || MachineRecord::from_machine(peer).is_ok_and(|record| record.media.is_some());
             peer.labels().contains_key(labels::CONTROL_PLANE) && (peer.spec.provider_id.is_some() || has_media())
         });
+        // The VM of a failed host can outlast a rotation of the key.
+        peers.retain(|peer| !self.caches.owner_of(peer).is_some_and(|owner| owner.is_assumed_off()));
         peers
     }
 

@@ -1,34 +1,58 @@
 //! Performs the steps of a restore, and writes its status.
 
+use std::time::Duration;
+
 use cluster_api::{
     conditions::{ConditionUpdate, types::READY, update_conditions},
-    labels::{EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT, SKIP_REMEDIATION},
+    labels::{ASSUMED_OFF, EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT, SKIP_REMEDIATION},
     v1beta2::Cluster,
 };
 use jiff::Timestamp;
 use kube::ResourceExt;
-use manager::{ErrorCategory, ObjectKey, ReconcileError, Writer, fault};
+use manager::{ErrorCategory, ObjectKey, ReconcileError, Writer, fault, secrets::text};
 use operations::{
     EtcdRestore,
     record::{PROGRESS, Progress},
-    restore::{EtcdRestoreStatus, Phase},
+    restore::{EtcdRestoreStatus, Phase, reason},
+    rotation::Credential,
 };
 use serde_json::json;
 
-use super::super::{
-    ControlPlaneReconciler,
-    decide::{
-        restore::{Decision, Step},
-        selection,
-    },
-    facts::Facts,
-    objects::{self, KubeadmCommand, NODE_DELETION_TIMEOUT},
-    observe::{ManagementState, WorkloadInspection},
-};
+use super::decide::{Decision, Step};
 use crate::{
-    api::names::{CLEANUP_HOOK, RESTORE_FINALIZER},
+    api::names::{CLEANUP_HOOK, RESTORE_FINALIZER, condition::RESTORING},
+    controlplane::{
+        ControlPlaneReconciler,
+        decide::selection,
+        facts::Facts,
+        objects::{self, KubeadmCommand, NODE_DELETION_TIMEOUT},
+        observe::{ManagementState, WorkloadInspection},
+        status::report::ReconcileReport,
+    },
+    credentials::Reader,
     workload::{self, EtcdAccess},
 };
+
+/// The names of the effects that only restores have.
+pub const EFFECTS: &[&str] = &[
+    "own-restore",
+    "record-restore",
+    "fence-machine",
+    "repair-quorum",
+    "delete-nodes",
+    "restore-authorities",
+    "assume-off",
+    "write-restore-status",
+    "release-restore",
+];
+
+/// Requeue interval while a restore runs. etcd and the API server start without a watch event.
+const POLL_RUNNING: Duration = Duration::from_secs(2);
+/// Requeue interval while a person must act, or the plan depends on probes of machines.
+const POLL_WAITING: Duration = Duration::from_secs(10);
+
+/// Requeue interval of a refused plan, whose cure may be an object that is not watched.
+const POLL_REFUSED: Duration = Duration::from_secs(120);
 
 /// Makes the Cluster the owner of a restore, and returns whether that was necessary.
 pub async fn own_restore(writer: &Writer, restore: &EtcdRestore, cluster: &Cluster) -> Result<bool, ReconcileError> {
@@ -58,15 +82,51 @@ pub async fn write_restore_status(
 }
 
 impl ControlPlaneReconciler {
+    /// Performs and reports the decision about each of `observed.restores`. Returns the time until the next ones.
+    pub(in crate::controlplane) async fn act_on_restores(
+        &self,
+        observed: &ManagementState,
+        inspection: &WorkloadInspection,
+        report: &mut ReconcileReport,
+        decisions: Vec<Decision>,
+    ) -> Result<Option<Duration>, ReconcileError> {
+        report.restoring = None;
+        let mut delays = Vec::new();
+        for (restore, mut decision) in observed.restores.iter().zip(decisions) {
+            let performed = self.perform_restore_step(observed, inspection, &report.facts, restore, &decision).await;
+            let failure = performed.as_ref().err().filter(|error| error.category != ErrorCategory::Conflict);
+            if let Some(error) = failure {
+                let needs_person = decision.reason == reason::BLOCKED || error.is_rejected() && restore.is_running();
+                decision.reason = if needs_person { reason::BLOCKED } else { reason::IN_PROGRESS };
+                decision.message = error.to_string();
+            }
+            // A record that was written may be reported as failed.
+            if restore.is_running() || decision.is_running() {
+                let message = format!("EtcdRestore {}: {}", restore.name_any(), decision.message);
+                report.restoring = Some(ConditionUpdate::new(RESTORING, true, decision.reason, message));
+                delays.push(if decision.reason == reason::BLOCKED { POLL_WAITING } else { POLL_RUNNING });
+            } else if decision.reason == reason::IN_PROGRESS || report.facts.etcd.view().is_none() {
+                delays.push(POLL_WAITING);
+            } else if decision.reason == reason::BLOCKED {
+                delays.push(POLL_REFUSED);
+            }
+            if performed.is_ok() || failure.is_some() {
+                self.report_restore(restore, &decision, performed.is_ok()).await?;
+            }
+        }
+        Ok(delays.into_iter().min())
+    }
+
     /// Writes the status of a decision. After a step that changes the record, the next reconcile does that, unless the
     /// step has failed.
-    pub(in crate::controlplane) async fn report_restore(
+    async fn report_restore(
         &self,
         restore: &EtcdRestore,
         decision: &Decision,
         has_succeeded: bool,
     ) -> Result<(), ReconcileError> {
-        let changes_record = !matches!(decision.step, None | Some(Step::CreateMachine(_) | Step::Fence(_)));
+        let changes_record =
+            !matches!(decision.step, None | Some(Step::CreateMachine(_) | Step::Fence(_) | Step::DeleteWorker(_)));
         if changes_record && has_succeeded {
             return Ok(());
         }
@@ -75,7 +135,7 @@ impl ControlPlaneReconciler {
     }
 
     /// Performs the step of a decision.
-    pub(in crate::controlplane) async fn perform_restore_step(
+    async fn perform_restore_step(
         &self,
         observed: &ManagementState,
         inspection: &WorkloadInspection,
@@ -95,10 +155,19 @@ impl ControlPlaneReconciler {
                 let finishing = Progress { phase: Phase::Finishing, since: self.clock.now(), ..progress.clone() };
                 self.record_progress(observed, restore, finishing).await
             }
-            Step::Complete(progress) => {
-                self.clean_up(observed, inspection, progress).await?;
-                self.record_progress(observed, restore, progress.clone()).await
+            Step::CleanUp(progress) => {
+                let workers = Some(self.clean_up(observed, inspection, restore).await?);
+                self.record_progress(
+                    observed,
+                    restore,
+                    Progress { workers, since: self.clock.now(), ..progress.clone() },
+                )
+                .await
             }
+            Step::DeleteWorker(name) => match observed.workers.iter().find(|worker| worker.name_any() == *name) {
+                Some(worker) => self.replacer.delete_worker(worker).await,
+                None => Ok(()),
+            },
             Step::Release => release_restore(&self.actor.writer, restore).await,
         }
     }
@@ -180,26 +249,47 @@ impl ControlPlaneReconciler {
         )))
     }
 
-    /// Deletes the Nodes of deleted Machines, and the workers whose Nodes the snapshot does not have: a kubelet registers
-    /// only when it starts.
+    /// Deletes the Nodes of deleted Machines. Returns the workers that a snapshot does not know: a kubelet registers only when
+    /// it starts, and a machine that has yet to join has lost its token.
     async fn clean_up(
         &self,
         observed: &ManagementState,
         inspection: &WorkloadInspection,
-        progress: &Progress,
-    ) -> Result<(), ReconcileError> {
-        let own = observed.machines.iter().filter(|machine| !machine.is_deleting()).map(|machine| machine.name_any());
-        let machines: Vec<_> = own.chain(observed.other_machines.iter().cloned()).collect();
-        fault::around("delete-nodes", workload::delete_nodes_without_machine(inspection.client()?, &machines)).await?;
-        if progress.machine.is_some() {
-            self.update_kubeadm_config(observed, inspection).await?;
+        restore: &EtcdRestore,
+    ) -> Result<Vec<String>, ReconcileError> {
+        let client = inspection.client()?;
+        let vouched = restore.spec.assume_off.iter().filter_map(|name| observed.machine(name));
+        for machine in vouched.filter(|machine| machine.is_deleting()) {
+            fault::around("assume-off", self.actor.annotate(&**machine, json!({ASSUMED_OFF: ""}))).await?;
         }
-        let workers = progress.plan.replace_workers.iter().filter(|name| observed.other_machines.contains(name));
-        for worker in
-            workers.filter_map(|name| self.caches.machines.get(&ObjectKey::new(&observed.desired.namespace, name)))
-        {
-            self.actor.delete_machine(&worker).await?;
+        let own = observed
+            .machines
+            .iter()
+            .filter(|machine| !machine.is_deleting() || machine.annotations().contains_key(CLEANUP_HOOK));
+        let machines: Vec<_> =
+            own.map(|machine| machine.name_any()).chain(observed.other_machines.iter().cloned()).collect();
+        let nodes = fault::around("delete-nodes", workload::delete_nodes_without_machine(client, &machines)).await?;
+        if restore.spec.snapshot.is_none() {
+            return Ok(Vec::new());
         }
-        Ok(())
+        self.update_kubeadm_config(observed, inspection).await?;
+        if let Some(bundle) = self.rotated_authorities(&ObjectKey::of(&*observed.cluster)).await? {
+            fault::around("restore-authorities", workload::publish_for_joins(client.client(), &bundle)).await?;
+        }
+        let booted = observed.workers.iter().filter(|worker| worker.spec.bootstrap.data_secret_name.is_some());
+        Ok(booted.filter(|worker| !nodes.contains(&worker.spec.provider_id)).map(|worker| worker.name_any()).collect())
+    }
+
+    /// Returns the CAs for joining machines, if a snapshot can have others.
+    async fn rotated_authorities(&self, cluster: &ObjectKey) -> Result<Option<String>, ReconcileError> {
+        let reader = Reader::live(&self.replacer.secrets, cluster);
+        let state = reader.state().await?.map_err(ReconcileError::transient)?;
+        let authority = reader.of(Credential::ClusterCA).await?;
+        let authority = authority
+            .ok_or_else(|| ReconcileError::transient("The Secret with the cluster CA is missing: restore it"))?;
+        let was_rotated = state.is_some() || kubeadm::rotation::revision(&*authority) > 0;
+        Ok(state
+            .and_then(|state| state.authorities_for_joins())
+            .or_else(|| was_rotated.then(|| text(&authority, "tls.crt"))))
     }
 }

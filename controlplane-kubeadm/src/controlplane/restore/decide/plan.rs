@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::version::Version;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operations::{
-    record::Progress,
-    restore::{Phase, Plan, reason},
+    record::{Progress, Source},
+    restore::{Phase, Plan, WarningReason, accepts_data_of, reason},
 };
 use serde_json::json;
 
-use super::{Decision, Facts, Probe, ProbedMember, RestoreFacts, Step};
+use super::{Decision, Facts, Probe, ProbedMember, RestoreFacts, Step, warnings};
 
 /// A kubelet restarts an etcd without a quorum, with pauses of up to five minutes.
 const RESTART_TIME: SignedDuration = SignedDuration::from_mins(10);
@@ -28,6 +27,7 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
         machine: None,
         survivors: voters(restore).filter(|_| is_repair).map(|(name, member)| (name.clone(), member.id)).collect(),
         addresses: restore.addresses.clone(),
+        workers: None,
     };
     if is_repair && restore.running.is_none() && has_quorum(facts, restore) {
         if restore.spec.confirm.is_none() {
@@ -40,14 +40,17 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
         Ok(plan) => identified(plan, restore, facts.now),
         Err((reason, message)) => return Decision::waiting(None, reason, message),
     };
+    progress.plan.warnings = warnings::of(&progress.plan, restore);
+    progress.survivors.retain(|name, _| !progress.plan.delete.contains(name));
     let id = &progress.plan.id;
     let mut message = match &restore.spec.confirm {
         Some(confirmed) if confirmed == id => return Decision::entering(progress.phase, &progress, facts.now),
         Some(_) => format!("spec.confirm is not the ID of the current plan: read status.plan, and set it to {id}"),
         None => format!("Read status.plan, and set spec.confirm to {id}"),
     };
-    if let Some((name, _)) = voters(restore).next().filter(|_| !is_repair) {
-        message.push_str(&format!(". etcd on Machine {name} still runs: a repair would keep its newer data"));
+    for warning in progress.plan.warnings.iter().filter(|warning| warning.reason == WarningReason::RepairKeepsNewerData)
+    {
+        message.push_str(&format!(". {}", warning.message));
     }
     Decision { plan: Some(progress.plan), ..Decision::waiting(None, reason::CONFIRMATION_REQUIRED, message) }
 }
@@ -66,16 +69,17 @@ fn blocked<T>(message: impl Into<String>) -> Result<T, Obstacle> {
 }
 
 fn plan(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
-    if let Some(other) = &restore.running {
-        return blocked(format!("EtcdRestore {other} runs: wait for its end, or delete it"));
+    if let Some((running, other)) = &restore.running
+        && let Some((_, reason)) = restore.spec.operation().obstacle(&[*running])
+    {
+        return blocked(format!("EtcdRestore {other} runs, and {reason}: wait for its end, or delete it"));
     }
     if !facts.managed_etcd() {
         return blocked("The cluster has an external etcd: restore it with its own tools");
     }
-    if !facts.certificates_available {
-        return blocked("Secrets with certificates of the cluster do not exist: `basalt-backup export` has copies");
-    }
-    if let Some(name) = restore.spec.assume_off.iter().find(|name| facts.machine(name).is_none()) {
+    if let Some(name) =
+        restore.spec.assume_off.iter().find(|name| facts.machine(name).is_none() && !facts.assumed_off.contains(name))
+    {
         return blocked(format!("spec.assumeOff has {name}, which is not a control plane Machine of the cluster"));
     }
     let plan = if restore.spec.snapshot.is_some() { from_snapshot(facts, restore) } else { repair(facts, restore) }?;
@@ -83,27 +87,36 @@ fn plan(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
 }
 
 fn from_snapshot(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
+    restore.obstacle().map_or(Ok(()), blocked)?;
     let is_ready = restore.source_state.as_ref().is_some_and(|state| state.status == "True");
-    let source = restore.source.as_ref().filter(|_| is_ready).ok_or_else(|| restore.source_wait())?;
-    for (program, version, target, field) in [
-        ("Kubernetes", &source.kubernetes, restore.version, "spec.version"),
-        ("etcd", &source.etcd, facts.etcd_target.minor, "etcd.local.imageTag"),
-    ] {
-        let Some((major, minor)) = target else { continue };
-        let stored = version.parse().ok().map(|version: Version| version.minor());
-        if stored.is_none_or(|stored| stored.0 != major || stored.1 > minor || stored.1 + 1 < minor) {
-            return blocked(format!(
-                "The snapshot is of {program} {version}, and a new Machine would run {major}.{minor}, which must be the \
-                 same minor version or the next: choose another snapshot, or change {field} of the control plane"
-            ));
-        }
-    }
+    let source = restore.source.as_ref().filter(|_| is_ready).ok_or_else(|| restore.source_wait(facts.now))?;
+    version_mismatch(facts, restore, source).map_or(Ok(()), blocked)?;
+    let replaced =
+        restore.workers.iter().filter(|worker| worker.is_old && worker.successor_from(&restore.groups).is_ok());
     Ok(Plan {
         delete: facts.machines.iter().map(|machine| machine.name.clone()).collect(),
-        replace_workers: source.new_workers.clone(),
+        replace_workers: replaced.map(|worker| worker.name.clone()).collect(),
         data_time: Some(Time(source.time)),
-        safety_snapshot: facts.etcd.view().is_some(),
+        safety_snapshot: has_quorum(facts, restore),
         ..Plan::default()
+    })
+}
+
+/// Returns why a Machine of the current spec could not start on the snapshot.
+pub(super) fn version_mismatch(facts: &Facts, restore: &RestoreFacts, source: &Source) -> Option<String> {
+    // Core refuses a lower version in a topology.
+    let lower =
+        if restore.has_topology { "" } else { ", or change spec.version of the control plane and of the workers" };
+    let programs = [
+        ("Kubernetes", &source.kubernetes, restore.version, lower),
+        ("etcd", &source.etcd, facts.etcd_target.minor, ", or change etcd.local.imageTag of the control plane"),
+    ];
+    programs.into_iter().find_map(|(program, version, target, alternative)| {
+        let (major, minor) = target.filter(|target| !accepts_data_of(*target, version))?;
+        Some(format!(
+            "The snapshot is of {program} {version}, and a new Machine would run {major}.{minor}, which must be the same \
+             minor version or the next: choose another snapshot{alternative}"
+        ))
     })
 }
 
@@ -131,12 +144,6 @@ fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
     }
     let mut logs = BTreeMap::new();
     for (name, member) in voters(restore) {
-        if facts.machine(name).is_some_and(|machine| machine.deleting.is_some()) {
-            return blocked(format!(
-                "Machine {name} has the data of a survivor, but is being deleted: start the other VMs, or restore a \
-                 snapshot"
-            ));
-        }
         let Some(log) = member.log else {
             let message = format!(
                 "etcd on Machine {name} has a leader that does not answer here: open port 2380 of all control plane \
@@ -146,7 +153,20 @@ fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
         };
         logs.insert(name, log);
     }
+    let deleted = |name: &str| facts.machine(name).filter(|machine| machine.deleting.is_some());
+    let remaining = logs.iter().filter(|(name, _)| deleted(name).is_none()).map(|(_, log)| *log).max();
+    logs.retain(|name, log| deleted(name).is_none() || Some(*log) > remaining);
+    // Its hook keeps a Machine until another member has its data.
+    let is_doomed =
+        |name: &str| deleted(name).is_some_and(|machine| remaining.is_none() || !machine.has_cleanup_hook());
+    if let Some(name) = logs.keys().find(|name| is_doomed(name)) {
+        return blocked(format!(
+            "Machine {name} has the newest data, but is being deleted: start the other VMs, or restore a snapshot"
+        ));
+    }
     let Some((survivor, _)) = logs.iter().max_by_key(|(_, log)| **log) else {
+        // Without the etcd CA, nothing is probed.
+        restore.prerequisites.missing.as_ref().filter(|_| restore.probes.is_empty()).map_or(Ok(()), blocked)?;
         return blocked(
             "No member of etcd answers: start the VMs, open their ports 2379 and 2380 to the management cluster, or \
              restore a snapshot",

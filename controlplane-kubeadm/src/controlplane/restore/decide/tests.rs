@@ -1,8 +1,14 @@
 use cluster_api::conditions::{ConditionUpdate, update_conditions};
 use jiff::ToSpan;
 
-use super::{super::tests::settled, *};
-use crate::workload::EtcdState;
+use operations::restore::WarningReason;
+
+use super::*;
+use crate::{
+    controlplane::decide::tests::settled,
+    replacement::control_plane::{Vm, VmState},
+    workload::EtcdState,
+};
 
 fn unreachable(count: usize) -> Facts {
     Facts { etcd: EtcdState::Unknown("timeout".to_owned()), nodes: Err("timeout".to_owned()), ..settled(count) }
@@ -75,7 +81,11 @@ fn names_what_prevents_a_repair() {
     let led = ProbedMember { log: None, ..repair(3, &[(1, 1)]).probes["m1"].voter().unwrap().clone() };
     assert_waits(&facts, &with("m1", Probe::Member(led)), "has a leader");
     assert_waits(&facts, &RestoreFacts { retained: vec!["m3".to_owned()], ..repair(3, &[(1, 1)]) }, "is retained");
-    assert_waits(&facts, &RestoreFacts { running: Some("other".to_owned()), ..repair(3, &[(1, 1)]) }, "other runs");
+    assert_waits(
+        &facts,
+        &RestoreFacts { running: Some((Operation::Restore, "other".to_owned())), ..repair(3, &[(1, 1)]) },
+        "other runs",
+    );
     assert_waits(&Facts { etcd: EtcdState::External, ..facts }, &RestoreFacts::default(), "external etcd");
 }
 
@@ -145,4 +155,127 @@ fn names_the_wait_of_a_new_machine_whose_node_has_not_joined() {
             assert_waits(&facts, &restore, shown);
         }
     }
+}
+
+/// A rollback of `count` healthy Machines in a phase. The Machine after them has answered as the receiver.
+fn rollback(count: usize, phase: Phase) -> (Facts, RestoreFacts) {
+    let mut restore = started(&settled(count), from_snapshot("v1.36.8"));
+    let progress = restore.progress.as_mut().unwrap();
+    progress.phase = phase;
+    progress.machine = Some(format!("m{}", count + 1));
+    (settled(count + 1), restore)
+}
+
+fn warnings_of(facts: &Facts, restore: &RestoreFacts) -> Vec<WarningReason> {
+    next(facts, restore).plan.unwrap().warnings.iter().map(|warning| warning.reason).collect()
+}
+
+fn vm(name: &str, state: VmState) -> (String, Vm) {
+    (name.to_owned(), Vm { state, ..Vm::default() })
+}
+
+#[test]
+fn refuses_a_cluster_that_manages_itself() {
+    assert_waits(&settled(3), &RestoreFacts { manages_itself: true, ..from_snapshot("v1.36.8") }, "manages itself");
+}
+
+#[test]
+fn deletes_nothing_until_the_data_is_at_hand_and_the_secrets_exist() {
+    for phase in [Phase::Saving, Phase::Fencing] {
+        let (facts, mut restore) = rollback(1, phase);
+        restore.spec.skip_safety_snapshot = Some(true);
+        restore.source.as_mut().unwrap().keys = Some(Vec::new());
+        assert_waits(&facts, &restore, "");
+        restore.source.as_mut().unwrap().ready_in = Some(facts.now);
+        assert!(next(&facts, &restore).step.is_some());
+        if phase == Phase::Saving {
+            restore.prerequisites.missing = Some("Secret c-sa".to_owned());
+            assert_waits(&facts, &restore, "Secret c-sa");
+        }
+    }
+}
+
+#[test]
+fn saves_a_healthy_etcd_without_its_api_server_and_advises_a_repair_otherwise() {
+    for (logs, has_quorum) in [(&[(1, 1), (1, 1)][..], true), (&[(1, 1)], false)] {
+        let restore = RestoreFacts { probes: repair(3, logs).probes, ..from_snapshot("v1.36.8") };
+        assert_eq!(next(&unreachable(3), &restore).plan.unwrap().safety_snapshot, has_quorum);
+        assert_ne!(warnings_of(&unreachable(3), &restore).contains(&WarningReason::RepairKeepsNewerData), has_quorum);
+    }
+}
+
+#[test]
+fn warns_of_a_full_pool_and_frees_only_the_address_of_a_lost_vm() {
+    let (mut facts, mut restore) = rollback(1, Phase::Preparing);
+    restore.prerequisites.full_pool = Some("p".to_owned());
+    let planning = RestoreFacts { progress: None, ..restore.clone() };
+    assert_eq!(
+        warnings_of(&settled(1), &planning),
+        [WarningReason::NoFreeAddress, WarningReason::LoadBalancerNotChecked]
+    );
+    facts.machines[1].provider_id.clear();
+    restore.receiver = Some("new".to_owned());
+    restore.prerequisites.vms = [vm("m1", VmState::Deleted), vm("m2", VmState::WithoutAddress)].into();
+    assert_eq!(next(&facts, &restore).reason, reason::BLOCKED);
+    restore.probes.insert("m1".to_owned(), Probe::Silent);
+    assert_eq!(next(&facts, &restore).step, Some(Step::Fence(vec!["m1".to_owned()])));
+}
+
+#[test]
+fn keeps_the_quorum_and_the_safety_snapshot_if_a_machine_is_deleted_early() {
+    for (count, is_saved, is_fenced) in [(1, false, false), (1, true, true), (2, true, false)] {
+        let (mut facts, mut restore) = rollback(count, Phase::Preparing);
+        facts.machines[0].deleting = Some(facts.now);
+        restore.source.as_mut().unwrap().safety_snapshot = is_saved.then(String::new);
+        assert_eq!(matches!(next(&facts, &restore).step, Some(Step::Fence(_))), is_fenced, "{count} {is_saved}");
+    }
+}
+
+#[test]
+fn names_the_webhook_that_refuses_the_new_machine() {
+    let (mut facts, mut restore) = rollback(1, Phase::Finishing);
+    facts.machines[1].node = None;
+    restore.refusal = Some("failed calling webhook policy".to_owned());
+    assert_waits(&facts, &restore, "failed calling webhook policy");
+    assert_eq!(next(&facts, &restore).reason, reason::BLOCKED);
+}
+
+#[test]
+fn keeps_workers_that_core_would_not_replace_and_reports_them() {
+    let (facts, mut restore) = rollback(1, Phase::Finishing);
+    restore.progress.as_mut().unwrap().workers = Some(vec!["w".to_owned()]);
+    restore.workers = vec![Worker { name: "w".into(), group: Some("md".into()), is_old: true, ..Worker::default() }];
+    restore.groups = vec![Group { name: "md".into(), ..Group::default() }];
+    assert_eq!(next(&facts, &restore).step, Some(Step::DeleteWorker("w".to_owned())));
+    restore.groups[0].obstacle = Some("skew".to_owned());
+    let Some(Step::Record(end)) = next(&facts, &restore).step else { panic!("it does not end") };
+    assert!(end.phase == Phase::Completed && Decision::ended(&end).message.contains("workers w are kept"));
+    assert!(warnings_of(&facts, &RestoreFacts { progress: None, ..restore }).contains(&WarningReason::WorkersKept));
+}
+
+#[test]
+fn repairs_while_a_survivor_is_being_deleted() {
+    let mut facts = unreachable(4);
+    facts.machines[0].deleting = Some(facts.now);
+    let survivors =
+        |logs| started(&facts, repair(4, logs)).progress.unwrap().survivors.into_values().collect::<Vec<_>>();
+    assert_eq!(survivors(&[(1, 1), (1, 1)]), [2]);
+    assert_eq!(survivors(&[(1, 2), (1, 1)]), [1, 2]);
+    assert_waits(&facts, &repair(4, &[(1, 1)]), "is being deleted");
+}
+
+#[test]
+fn advises_to_start_a_vm_that_is_only_powered_off() {
+    let mut restore = repair(3, &[(1, 1)]);
+    restore.prerequisites.vms = [vm("m2", VmState::PoweredOff)].into();
+    assert_eq!(warnings_of(&unreachable(3), &restore), [WarningReason::MachinePoweredOff]);
+}
+
+#[test]
+fn an_unreadable_record_stops_its_restore_and_the_next() {
+    let ready = confirmed(&settled(1), from_snapshot("v1.36.8"));
+    let damaged = RestoreFacts { unreadable_record: Some(PROGRESS), ..ready.clone() };
+    let decisions = decide(&settled(1), vec![damaged.clone(), ready]);
+    assert!(decisions.iter().all(|decision| decision.step.is_none() && decision.reason == reason::BLOCKED));
+    assert_eq!(next(&settled(1), &RestoreFacts { is_deleted: true, ..damaged }).step, Some(Step::Release));
 }

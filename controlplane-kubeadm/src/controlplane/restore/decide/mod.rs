@@ -1,12 +1,14 @@
 //! Chooses the next step of an `EtcdRestore`: [`plan`] until it is confirmed, and then [`run`].
 //!
-//! Nothing is deleted until the data is proven and, for a snapshot, the new Machine answers. The new etcd gets its data
+//! Nothing is deleted until the data is at hand and, for a snapshot, the new Machine answers. The new etcd gets its data
 //! or its quorum only after the Machines of the plan are deleted, so two etcd clusters never serve one cluster.
 
+mod finish;
 mod plan;
 mod run;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -14,16 +16,30 @@ use etcd::peer::{LogPosition, Member};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use operations::{
-    record::{Progress, Source},
+    concurrency::Operation,
+    record::{PROGRESS, Progress, Source},
     restore::{EtcdRestoreSpec, Phase, Plan, reason},
 };
 
-use super::super::facts::Facts;
+use crate::{
+    controlplane::facts::Facts,
+    replacement::{
+        control_plane::Prerequisites,
+        stall::REACTION,
+        workers::{Group, Worker},
+    },
+};
 
 /// What a decision about a restore depends on, in addition to the facts of its control plane.
 #[derive(Clone, Debug, Default)]
 pub struct RestoreFacts {
+    pub name: String,
     pub uid: String,
+    pub created: Timestamp,
+    /// Annotation with a record that is damaged or newer.
+    pub unreadable_record: Option<&'static str>,
+    /// Why some of these facts could not be read.
+    pub unread: Option<String>,
     pub spec: EtcdRestoreSpec,
     pub is_deleted: bool,
     /// The record of the confirmed plan.
@@ -34,8 +50,8 @@ pub struct RestoreFacts {
     pub source: Option<Source>,
     /// The condition of the add-on.
     pub source_state: Option<Condition>,
-    /// Name of another restore of the cluster that runs.
-    pub running: Option<String>,
+    /// Another restore of the cluster that runs, with its name.
+    pub running: Option<(Operation, String)>,
     /// Minor version of Kubernetes in the spec of the control plane.
     pub version: Option<(u64, u64)>,
     /// Machines whose VMs remain when they are deleted.
@@ -46,6 +62,20 @@ pub struct RestoreFacts {
     pub addresses: BTreeMap<String, Vec<IpAddr>>,
     /// What answers at these addresses. Machines are only probed if the decision depends on it.
     pub probes: BTreeMap<String, Probe>,
+    /// What a new control plane Machine needs; read until Machines are deleted.
+    pub prerequisites: Prerequisites,
+    /// Whether the cluster is its own management cluster.
+    pub manages_itself: bool,
+    /// Whether it has a `ClusterClass`.
+    pub has_topology: bool,
+    /// Its workers. Those without a Node in the snapshot are old.
+    pub workers: Vec<Worker>,
+    /// Their groups, if one is old.
+    pub groups: Vec<Group>,
+    /// The answer with which the restored API server refuses Nodes or pods.
+    pub refusal: Option<String>,
+    /// Cause and cure if the phase makes no progress.
+    pub stall: Option<String>,
 }
 
 /// What answers at the addresses of a Machine.
@@ -114,8 +144,10 @@ pub enum Step {
     Fence(Vec<String>),
     /// Removes all members but the survivors.
     Repair(Progress),
-    /// Makes the cluster consistent with its Machines and its spec, and records the end.
-    Complete(Progress),
+    /// Makes the cluster consistent with its Machines, its spec and its CAs, and records the workers to replace.
+    CleanUp(Progress),
+    /// Deletes a worker, so that its group creates another.
+    DeleteWorker(String),
     /// Lets the deletion of the restore continue.
     Release,
 }
@@ -141,17 +173,26 @@ impl Decision {
 
     /// Returns the status of a restore that has ended.
     pub fn ended(progress: &Progress) -> Self {
-        match progress.phase {
-            Phase::Aborted => {
-                Self::waiting(Some(progress), reason::ABORTED, "etcd has a quorum again; nothing was changed")
-            }
-            _ => Self::waiting(Some(progress), reason::COMPLETED, ""),
+        if progress.phase == Phase::Aborted {
+            return Self::waiting(Some(progress), reason::ABORTED, "etcd has a quorum again; nothing was changed");
         }
+        let kept = progress.workers.as_deref().filter(|kept| !kept.is_empty());
+        Self::waiting(Some(progress), reason::COMPLETED, kept.map(warnings::kept_workers).unwrap_or_default())
     }
 
     /// Whether the restore runs after this decision.
     pub fn is_running(&self) -> bool {
         self.phase != Phase::Planning && !self.phase.is_final()
+    }
+
+    /// Returns the operation whose first phase this decision may record.
+    pub fn starts(&self) -> Option<Operation> {
+        let Some(Step::Record(progress)) = &self.step else { return None };
+        self.is_running().then_some(if progress.plan.survivor.is_some() {
+            Operation::Repair
+        } else {
+            Operation::Restore
+        })
     }
 
     fn acting(progress: &Progress, step: Step, message: impl Into<String>) -> Self {
@@ -164,22 +205,74 @@ impl Decision {
     }
 }
 
-/// Returns the next step.
-pub fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
-    match &restore.progress {
-        None => plan::next(facts, restore),
-        Some(progress) => run::next(facts, restore, progress),
+/// Returns the decision about each restore of a cluster. The first that runs or starts excludes those after it.
+pub fn decide(facts: &Facts, restores: Vec<RestoreFacts>) -> Vec<Decision> {
+    let mut running = None;
+    let decide = |restore: RestoreFacts| {
+        let restore = RestoreFacts { running: running.clone(), ..restore };
+        let decision = next(facts, &restore);
+        if decision.is_running() || restore.unreadable_record == Some(PROGRESS) {
+            running = Some((restore.spec.operation(), restore.name));
+        }
+        decision
+    };
+    restores.into_iter().map(decide).collect()
+}
+
+fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
+    let progress = restore.progress.as_ref();
+    if restore.is_deleted {
+        return run::stop(facts, progress);
+    }
+    if let Some(annotation) = restore.unreadable_record {
+        let message = format!(
+            "The annotation {annotation} is damaged or of a newer release: put it back, upgrade the provider, or delete this \
+             EtcdRestore and make a new one"
+        );
+        return Decision::waiting(progress, reason::BLOCKED, message);
+    }
+    let decision = match (progress, &restore.unread) {
+        (_, Some(error)) => {
+            let has_lasted = progress.is_none() && facts.now.duration_since(restore.created) >= REACTION;
+            let reason = if has_lasted { reason::BLOCKED } else { reason::IN_PROGRESS };
+            let waiting = Decision::waiting(progress, reason, format!("A check cannot be made: {error}"));
+            // The plan stays, because its ID would not return.
+            Decision { plan: restore.shown.clone(), ..waiting }
+        }
+        (None, None) => plan::next(facts, restore),
+        (Some(progress), None) => run::next(facts, restore, progress),
+    };
+    match restore.stall.as_ref().filter(|_| decision.reason == reason::IN_PROGRESS) {
+        Some(stall) => {
+            Decision { reason: reason::BLOCKED, message: format!("{}. {stall}", decision.message), ..decision }
+        }
+        None => decision,
     }
 }
 
 impl RestoreFacts {
     /// Returns reason and message of a wait for the add-on.
-    fn source_wait(&self) -> (&'static str, String) {
+    fn source_wait(&self, now: Timestamp) -> (&'static str, String) {
         match &self.source_state {
             Some(state) if state.status == "False" => (reason::BLOCKED, state.message.clone()),
             Some(state) => (reason::IN_PROGRESS, state.message.clone()),
-            None => (reason::IN_PROGRESS, "Waiting for the add-on backup, which must be installed".to_owned()),
+            None => {
+                let reason =
+                    if now.duration_since(self.created) < REACTION { reason::IN_PROGRESS } else { reason::BLOCKED };
+                (reason, "Waiting for the add-on backup, which must be installed".to_owned())
+            }
         }
+    }
+
+    /// Returns why a snapshot must not replace the control plane. It is checked for the plan, and before `Fencing`.
+    fn obstacle(&self) -> Option<String> {
+        if self.manages_itself {
+            return Some(
+                "The cluster manages itself, so its control plane would be deleted together with this restore: move it to \
+                 another management cluster first".to_owned(),
+            );
+        }
+        self.prerequisites.missing.as_ref().map(|missing| format!("No new Machine could start, because {missing}"))
     }
 
     /// Returns why one of these Machines must not be deleted.

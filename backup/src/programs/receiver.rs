@@ -13,7 +13,7 @@ use etcd::{ConnectOptions, PEER_PORT, connect_tls, peer::dial};
 use tokio::{io::AsyncWriteExt, net::TcpStream, runtime::Handle, time::timeout};
 use tokio_rustls::client::TlsStream;
 
-use super::server::Identity;
+use crate::data::interface::Identity;
 
 /// Time limit for each write, and for the end of the connection.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -3,16 +3,22 @@
 use std::{
     net::{Ipv4Addr, TcpListener},
     process::{Child, Command, Stdio},
+    sync::Arc,
 };
 
 use etcd::{
-    CLIENT_PORT,
+    EtcdClient,
     testing::{self, Fixture, Member, eventually, free_address},
 };
-use operations::backup::S3;
+use jiff::Timestamp;
+use operations::backup::{S3, SecretsCheck, Snapshot};
 
 use super::*;
-use crate::store::{Backend, Credentials, Key, Origin, key::tests::line, time_of};
+use crate::{
+    data::{Databases, Purpose, REVISIONS_PER_SECOND, Subject, Verified, interface::Host},
+    objects::Objects,
+    store::{Backend, Credentials, DATABASE, Key, Origin, key::tests::line, time_of},
+};
 
 const NAMESPACE: &str = "/registry/namespaces/kube-system";
 const NO_OBJECTS: Objects<'_> = Objects(&[]);
@@ -22,7 +28,7 @@ struct Setup {
     fixture: Fixture,
     member: Member,
     folder: TempDir,
-    scratch: Scratch,
+    databases: Databases,
     key: String,
     store: Store,
 }
@@ -50,9 +56,10 @@ impl Setup {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let (fixture, folder, key) = (Fixture::new(release), tempfile::tempdir().unwrap(), line());
         let member = fixture.start(1).await.remove(0);
-        let scratch = Scratch::new(&folder.path().join("scratch"), testing::programs()).unwrap();
+        let programs = Programs::new(&folder.path().join("scratch"), testing::programs()).unwrap();
+        let databases = Databases::new(Arc::new(programs));
         let store = store_in(&Backend::folder(folder.path(), "store").unwrap(), &key);
-        let setup = Self { fixture, member, folder, scratch, key, store };
+        let setup = Self { fixture, member, folder, databases, key, store };
         for key in [NAMESPACE, "/registry/minions/n1", "/registry/minions/new"] {
             setup.client().await.put(key, b"object").await.unwrap();
         }
@@ -63,15 +70,17 @@ impl Setup {
         self.fixture.view(&self.member, |_| true).await.0
     }
 
+    /// There is no API server, and the name of the Node is not known.
     async fn take(&self, store: &Store, second: i64) -> Result<Snapshot> {
-        let (client, view) = self.fixture.view(&self.member, |_| true).await;
-        let (time, etcd) = (Timestamp::from_second(second).unwrap(), view.members[0].version.clone());
-        let subject = Subject { time, etcd, kubernetes: "v1.36.8".to_owned(), nodes: Vec::new(), objects: Vec::new() };
-        self.scratch.begin().await?.store(store, client, subject).await
+        let hosts = vec![Host { name: "machine".to_owned(), addresses: vec![self.member.client().ip()] }];
+        let members = Members { hosts, options: self.fixture.options.clone(), workload: None, attempt: 0 };
+        let time = Timestamp::from_second(second).unwrap();
+        let subject = Subject { time, kubernetes: "v1.36.8".to_owned(), nodes: Vec::new(), objects: Vec::new() };
+        self.databases.begin(Purpose::Backup).await.store(store, &members, subject).await
     }
 
     async fn verify(&self, store: &Store, time: Timestamp) -> Result<Verified> {
-        self.scratch.begin().await?.verify(store, &store.read_contents(time).await?, &NO_OBJECTS).await
+        self.databases.begin(Purpose::Restore).await.verify(store, &store.read_contents(time).await?, NO_OBJECTS).await
     }
 
     fn file(&self, snapshot: &Snapshot, suffix: &str) -> PathBuf {
@@ -111,6 +120,8 @@ async fn restores_a_snapshot_through_the_script_of_a_new_machine() {
         let mut new = setup.fixture.member(&host, std::slice::from_ref(&host), "existing");
         let data = setup.fixture.folder().join("new.data");
         fs::create_dir_all(data.join("member/of an earlier machine")).unwrap();
+        // That machine had received the data of the same restore.
+        fs::write(data.join("member/restore-1"), "").unwrap();
         let other = Fixture::new(&release);
         let mut script = setup.receiver(host.1, &other);
         let connect = async |options: &etcd::ConnectOptions| {
@@ -120,17 +131,33 @@ async fn restores_a_snapshot_through_the_script_of_a_new_machine() {
         assert_eq!((&*identity.name, identity.peer), ("new", new.peer()));
         assert!(Receiver::connect(setup.member.client(), "restore-1", &setup.fixture.options).await.is_none());
 
-        let (work, now) = (setup.scratch.begin().await.unwrap(), Timestamp::now());
+        let now = Timestamp::now();
         let contents = setup.store.read_contents(snapshot.time.0).await.unwrap();
-        work.prepare(&setup.store, &contents, &NO_OBJECTS, &identity, now).await.unwrap();
+        let cluster = NewCluster { member: &identity, token: "uid", revision: now.as_second() * REVISIONS_PER_SECOND };
+        setup
+            .databases
+            .begin(Purpose::Restore)
+            .await
+            .prepare(&setup.store, &contents, NO_OBJECTS, cluster)
+            .await
+            .unwrap();
+        // The prepared data outlasts the store and the process.
+        setup.store.delete(snapshot.time.0).await.unwrap();
+        let programs = Programs::new(&setup.folder.path().join("scratch"), testing::programs()).unwrap();
+        let target = |options| Target {
+            uid: "uid".into(),
+            addresses: vec![host.1.into()],
+            protocol: "restore-1".into(),
+            options,
+        };
         // The client's certificate is checked after the handshake has ended for the client.
         let stranger = etcd::issue_client(&other.ca, now).unwrap();
         let [ca, certificate] = [&setup.fixture.ca.certificate, &stranger.certificate].map(String::as_bytes);
         let tls = etcd::client_config(ca, certificate, stranger.key.as_bytes()).unwrap();
-        assert!(work.send(connect(&etcd::ConnectOptions { tls, ..other.options.clone() }).await).await.is_err());
-        let receiver = connect(&setup.fixture.options).await;
+        assert!(programs.send(&target(etcd::ConnectOptions { tls, ..other.options.clone() })).await.is_err());
+        drop(connect(&setup.fixture.options).await);
         assert!(!data.join("member").exists());
-        work.send(receiver).await.unwrap();
+        programs.send(&target(setup.fixture.options.clone())).await.unwrap();
         assert!(script.0.wait().unwrap().success());
         assert!(data.join("member.before-restore-1/of an earlier machine").exists());
         // After a reboot, the script finds its data.
@@ -143,7 +170,7 @@ async fn restores_a_snapshot_through_the_script_of_a_new_machine() {
         assert!(client.get("/registry/minions/n1").await.unwrap().is_some());
         assert!(client.get("/registry/minions/new").await.unwrap().is_none());
         client.put("later", b"1").await.unwrap();
-        drop(work);
+        programs.discard("uid").unwrap();
         assert_eq!(fs::read_dir(setup.folder.path().join("scratch")).unwrap().count(), 0);
     }
 }
@@ -158,9 +185,12 @@ async fn refuses_damaged_swapped_and_foreign_files() {
     assert_eq!(second.secrets, SecretsCheck::Unreadable);
     let refusal = async |store: &Store| setup.verify(store, first.time.0).await.err().unwrap().message;
 
-    let wrong_key = Store { key: Key::parse(line().as_bytes()).unwrap(), ..setup.store.clone() };
+    let mut wrong_key = setup.store.clone();
+    wrong_key.key = Key::parse(line().as_bytes()).unwrap();
+    let mut of_other = setup.store.clone();
+    of_other.origin = origin("other");
     assert!(refusal(&wrong_key).await.contains("another key"));
-    assert!(refusal(&Store { origin: origin("other"), ..setup.store.clone() }).await.contains("another cluster"));
+    assert!(refusal(&of_other).await.contains("another cluster"));
     for (suffix, swapped) in [(DATABASE, "another snapshot"), (".objects.age", "was renamed")] {
         let (file, other) = (setup.file(&first, suffix), fs::read(setup.file(&second, suffix)).unwrap());
         let original = fs::read(&file).unwrap();
@@ -185,7 +215,7 @@ async fn lists_no_snapshot_that_was_not_read() {
     setup.client().await.delete(NAMESPACE).await.unwrap();
     assert!(setup.take(&setup.store, 1).await.unwrap_err().message.contains("kube-system"));
     let stored = setup.store.list().await.unwrap();
-    assert_eq!((stored.verified.len(), stored.unverified.len()), (0, 1));
+    assert_eq!((stored.indexed.len(), stored.incomplete.len()), (0, 1));
 }
 
 #[test]
@@ -240,7 +270,7 @@ async fn stores_in_a_bucket_with_minio() {
     }
     let snapshot = setup.take(&store, 1).await.unwrap();
     assert_eq!(store.read_index(snapshot.time.0).await.unwrap(), snapshot);
-    assert_eq!(store.list().await.unwrap().verified, [snapshot.time.0].into());
+    assert!(store.list().await.unwrap().indexed.into_keys().eq([snapshot.time.0]));
     store.delete(snapshot.time.0).await.unwrap();
     assert_eq!(store.list().await.unwrap(), Default::default());
 
@@ -262,7 +292,56 @@ async fn opens_the_stored_example_of_format_1() {
     let (setup, example) = (first_release().await, Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/format-1"));
     let store = store_in(&Backend::folder(&example, ".").unwrap(), &fs::read_to_string(example.join("key")).unwrap());
     let time = time_of("20261226T090000Z").unwrap();
-    assert_eq!(store.list().await.unwrap().verified, [time].into());
+    assert!(store.list().await.unwrap().indexed.into_keys().eq([time]));
     assert_eq!(setup.verify(&store, time).await.unwrap().revision, store.read_index(time).await.unwrap().revision);
     assert_eq!(store.read_objects(store.list_objects().await.unwrap()[0]).await.unwrap().objects[0]["kind"], "Cluster");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd; the api tier runs it"]
+async fn prepares_data_without_history_old_authorities_running_clusters_or_the_old_id() {
+    const AUTHORITIES: &str = "/registry/configmaps/kube-system/extension-apiserver-authentication";
+    let clusters = ["default/c", "team/other"].map(|name| format!("/registry/cluster.x-k8s.io/clusters/{name}"));
+    let setup = first_release().await;
+    let mut client = setup.client().await;
+    for key in [AUTHORITIES, &clusters[0], &clusters[1]] {
+        client.put(key, br#"{"spec":{}}"#).await.unwrap();
+    }
+    for _ in 0..16 {
+        client.put("history", &vec![0; 1 << 19]).await.unwrap();
+    }
+    let snapshot = setup.take(&setup.store, 1).await.unwrap();
+    let contents = setup.store.read_contents(snapshot.time.0).await.unwrap();
+    let peer = (free_address(), etcd::PEER_PORT).into();
+    let mut ids = Vec::new();
+    for token in ["first", "second"] {
+        let host = (token.to_owned(), free_address());
+        let cluster = NewCluster { member: &Identity { name: token.to_owned(), peer }, token, revision: 1000 };
+        let work = setup.databases.begin(Purpose::Restore).await;
+        work.prepare(&setup.store, &contents, NO_OBJECTS, cluster).await.unwrap();
+        let data = kept_path(&setup.folder.path().join("scratch"), token);
+        assert!(fs::metadata(data.join("member/snap/db")).unwrap().len() < 2 << 20);
+        let mut new = setup.fixture.member(&host, std::slice::from_ref(&host), "existing");
+        fs::rename(data, setup.fixture.folder().join(format!("{token}.data"))).unwrap();
+        new.start();
+        let (mut client, view) = setup.fixture.view(&new, |view| view.leader != 0).await;
+        ids.push(view.leader);
+        assert_eq!(client.get(AUTHORITIES).await.unwrap(), None);
+        for key in &clusters {
+            assert_eq!(client.get(key).await.unwrap().unwrap(), br#"{"spec":{"paused":true}}"#);
+        }
+    }
+    assert_ne!(ids[0], ids[1]);
+}
+
+#[tokio::test]
+async fn a_restore_goes_before_waiting_snapshots() {
+    let folder = tempfile::tempdir().unwrap();
+    let databases = Databases::new(Arc::new(Programs::new(folder.path(), "etcd".into()).unwrap()));
+    let running = databases.begin(Purpose::Backup).await;
+    let mut snapshot = Box::pin(databases.begin(Purpose::Backup));
+    let mut restore = Box::pin(databases.begin(Purpose::Restore));
+    assert!(futures::poll!(&mut snapshot).is_pending() && futures::poll!(&mut restore).is_pending());
+    drop(running);
+    assert!(futures::poll!(&mut snapshot).is_pending() && futures::poll!(&mut restore).is_ready());
 }

@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, File},
-    net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
@@ -16,7 +15,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::problem::{Problem, Reason, Result};
+use crate::{
+    data::interface::NewCluster,
+    problem::{Problem, Reason, Result},
+};
 
 /// Time limit for each step. Its duration grows with the database.
 const TIMEOUT: Duration = Duration::from_secs(20 * 60);
@@ -27,12 +29,6 @@ pub const DATA: &str = "data";
 const LOG: &str = "log";
 /// etcd accepts the name of a socket only in the form of an address.
 const SOCKET: &str = "client:0";
-
-/// The only member of a restored cluster.
-pub struct Identity {
-    pub name: String,
-    pub peer: SocketAddr,
-}
 
 /// A running etcd, which is killed when it is dropped.
 pub struct Server {
@@ -62,12 +58,15 @@ fn failed(program: &str, folder: &Path) -> Problem {
 
 impl Server {
     /// Restores the snapshot in `folder` with the programs in `release`, and raises its revision by `bump`.
-    pub async fn start(release: &Path, folder: &Path, member: &Identity, bump: i64) -> Result<Self> {
-        let (name, peer) = (&member.name, format!("https://{}", member.peer));
+    pub async fn start(release: &Path, folder: &Path, new: &NewCluster<'_>, bump: i64) -> Result<Self> {
+        let name = &new.member.name;
+        let peer = format!("https://{}", new.member.peer);
         let common = [format!("--name={name}"), format!("--data-dir={DATA}")];
         let mut restore = ["snapshot", "restore", SNAPSHOT].map(str::to_owned).to_vec();
         restore.extend(common.clone());
         restore.extend([format!("--initial-cluster={name}={peer}"), format!("--initial-advertise-peer-urls={peer}")]);
+        // With kubeadm's token, members of an earlier cluster that began at this address would be heard.
+        restore.push(format!("--initial-cluster-token={}", new.token));
         if bump > 0 {
             // The compaction makes all clients list again.
             restore.extend([format!("--bump-revision={bump}"), "--mark-compacted".to_owned()]);
@@ -82,7 +81,7 @@ impl Server {
             "--listen-client-urls=unix://{SOCKET} --advertise-client-urls=unix://{SOCKET} --listen-peer-urls=unix://peer:0 \
              --enable-grpc-gateway=false --log-level=error --heartbeat-interval=10 --election-timeout=100 \
              --quota-backend-bytes={}",
-            size + (1 << 30)
+            2 * size + (1 << 30)
         );
         let arguments: Vec<_> = common.into_iter().chain(flags.split(' ').map(str::to_owned)).collect();
         let mut process = spawn(&release.join("etcd"), folder, &arguments)?;

@@ -1,7 +1,7 @@
 //! The state of a rotation, and the order of its steps. One Secret has it together with the keys, so that these are never
 //! generated twice and both move with the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crypto::pki::KeyPair;
 use jiff::Timestamp;
@@ -18,7 +18,7 @@ const VERSION: u32 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Record {
-    version: u32,
+    pub version: u32,
     pub serial: i64,
     pub credentials: BTreeSet<Credential>,
     /// Whether the stages lead back to the original credentials.
@@ -38,6 +38,15 @@ pub struct Record {
     /// Creation time of the newest pod when the stage was published, by the clock of the workload cluster.
     pub newest_pod: Option<Timestamp>,
     pub evidence: Vec<String>,
+    /// How often the Secrets were written with this revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writes: Option<u8>,
+    /// The rollouts that were requested for the worker revision, by `MachineDeployment`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rollouts: BTreeMap<String, Timestamp>,
+    /// The last time for which a snapshot was requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_request: Option<Timestamp>,
 }
 
 impl Record {
@@ -58,16 +67,25 @@ impl Record {
             earlier_machines: Vec::new(),
             newest_pod: None,
             evidence: Vec::new(),
+            writes: None,
+            rollouts: BTreeMap::new(),
+            snapshot_request: None,
         }
     }
 
     /// Returns the stage of the Secrets. A snapshot is taken before they change.
     pub fn written(&self) -> Option<Stage> {
-        if self.step == Step::TakeSnapshot {
-            Stage::ALL.into_iter().rfind(|it| *it < self.stage)
-        } else {
-            Some(self.stage)
-        }
+        if self.step == Step::TakeSnapshot { self.previous_stage() } else { Some(self.stage) }
+    }
+
+    pub fn previous_stage(&self) -> Option<Stage> {
+        Stage::ALL.into_iter().rfind(|stage| *stage < self.stage)
+    }
+
+    /// Whether clients may have the CAs of the [written](Self::written) stage. In stored records, a restore may have set the
+    /// step back; only the revision of the workers shows it then.
+    fn is_published(&self) -> bool {
+        self.step != Step::ReplaceControlPlane || self.worker_revision > self.control_plane_revision
     }
 
     fn at(&self, step: Step, now: Timestamp) -> Self {
@@ -78,7 +96,7 @@ impl Record {
     fn begin(&self, stage: Stage, now: Timestamp) -> Self {
         let revision = self.revision + 1;
         let entered = self.at(Step::ReplaceControlPlane, now);
-        Self { stage, stage_since: now, revision, control_plane_revision: revision, ..entered }
+        Self { stage, stage_since: now, revision, control_plane_revision: revision, writes: None, ..entered }
     }
 
     /// Returns the record after its step has ended.
@@ -88,7 +106,13 @@ impl Record {
             (Step::ReplaceControlPlane, _) => self.at(Step::Publish, now),
             (Step::Publish, _) if self.stage.replaces_workers(&self.credentials) => {
                 let revision = self.revision + 1;
-                Self { revision, worker_revision: revision, ..self.at(Step::ReplaceWorkers, now) }
+                Self {
+                    revision,
+                    worker_revision: revision,
+                    writes: None,
+                    rollouts: BTreeMap::new(),
+                    ..self.at(Step::ReplaceWorkers, now)
+                }
             }
             (Step::ReplaceWorkers, _) => self.at(Step::EvictPods, now),
             // What a check has shown may have changed during a wait.
@@ -109,16 +133,22 @@ impl Record {
         }
     }
 
+    /// Returns the record after a restore, which has published what was published before. Only the data is checked again,
+    /// so no Machine is replaced twice.
+    pub fn after_restore(&self, now: Timestamp) -> Self {
+        self.repeated(if self.step == Step::TakeSnapshot { Step::CleanUp } else { self.step.min(Step::CleanUp) }, now)
+    }
+
     /// Returns the record that leads back. Its Secrets are the same as now, or one stage away from those of every machine.
     pub fn reversed(&self, now: Timestamp) -> Self {
         let back = Self { aborted: true, stage_since: now, evidence: Vec::new(), ..self.clone() };
         let publish = |stage| Self { stage, ..back.at(Step::Publish, now) };
-        match (self.written(), self.step == Step::ReplaceControlPlane) {
+        match (self.written(), self.is_published()) {
             (None, _) => Self { stage: Stage::Drop, ..back.at(Step::Done, now) },
-            (Some(Stage::Trust), true) => back.begin(Stage::Drop, now),
-            (Some(Stage::Trust), false) => publish(Stage::Switch),
-            (Some(Stage::Switch), true) => back.begin(Stage::Switch, now),
-            (Some(Stage::Switch), false) => publish(Stage::Trust),
+            (Some(Stage::Trust), false) => back.begin(Stage::Drop, now),
+            (Some(Stage::Trust), true) => publish(Stage::Switch),
+            (Some(Stage::Switch), false) => back.begin(Stage::Switch, now),
+            (Some(Stage::Switch), true) => publish(Stage::Trust),
             (Some(Stage::Drop), _) => back.begin(Stage::Trust, now),
         }
     }
@@ -174,6 +204,14 @@ impl State {
     /// Returns the values of the credentials, with `new` as that which the stages lead to.
     pub fn all(&self) -> impl Iterator<Item = Generations> {
         self.keys.iter().map(|both| if self.record.aborted { both.reversed() } else { both.clone() })
+    }
+
+    /// Returns the cluster CAs for joining machines, while these are rotated. From Switch on they get only the new one, so
+    /// that Drop need not replace the workers.
+    pub fn authorities_for_joins(&self) -> Option<String> {
+        let stage = if self.record.is_published() { self.record.written() } else { self.record.previous_stage() };
+        let stage = stage.map(|stage| if stage == Stage::Trust { stage } else { Stage::Drop });
+        Some(self.get(Credential::ClusterCA)?.at(stage).certificate)
     }
 
     /// Returns one of [`Self::all`].

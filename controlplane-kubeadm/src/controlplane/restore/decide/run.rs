@@ -6,20 +6,26 @@ use operations::{
     restore::{Phase, reason},
 };
 
-use super::{Decision, Facts, Probe, RestoreFacts, Step};
-use crate::{api::names::machine, controlplane::facts::MachineFact};
+use super::{Decision, Facts, Probe, RestoreFacts, Step, finish, plan, warnings};
+use crate::{controlplane::facts::MachineFact, replacement::control_plane::VmState};
 
 const INFRASTRUCTURE: &str = "InfrastructureReady";
 
+/// Returns the step of a restore that is being deleted.
+pub(super) fn stop(facts: &Facts, progress: Option<&Progress>) -> Decision {
+    // From `Loading` on, the new Machine may have the only copy of the cluster.
+    let unused = progress
+        .filter(|progress| progress.phase < Phase::Loading)
+        .and_then(|progress| facts.machine(progress.machine.as_ref()?));
+    let step = unused.filter(|new| !is_fenced(new)).map_or(Step::Release, |new| Step::Fence(vec![new.name.clone()]));
+    Decision { step: Some(step), ..Decision::waiting(progress, reason::IN_PROGRESS, "Stopping") }
+}
+
 pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> Decision {
-    let new = progress.machine.as_ref().and_then(|name| facts.machine(name));
-    if restore.is_deleted {
-        // From `Loading` on, the new Machine may have the only copy of the cluster.
-        return match new.filter(|new| progress.phase < Phase::Loading && !is_fenced(new)) {
-            Some(new) => Decision::acting(progress, Step::Fence(vec![new.name.clone()]), "Deleting the new Machine"),
-            None => Decision::acting(progress, Step::Release, "Stopping"),
-        };
+    if progress.workers.is_some() {
+        return finish::replace_workers(facts, restore, progress);
     }
+    let new = progress.machine.as_ref().and_then(|name| facts.machine(name));
     let is_planned = |name: &String| progress.plan.delete.contains(name) || progress.machine.as_ref() == Some(name);
     let is_known = |name: &String| is_planned(name) || progress.survivors.contains_key(name);
     if let Some(other) = facts.machines.iter().find(|machine| !is_known(&machine.name)) {
@@ -29,6 +35,9 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -
     }
     // A person may delete them earlier, to free an entry of the pool or to replace a new Machine that has failed.
     let deleted = facts.machines.iter().filter(|it| is_planned(&it.name) && it.deleting.is_some() && !is_fenced(it));
+    let deleted = deleted.filter(|machine| {
+        progress.machine.as_ref() == Some(&machine.name) || may_lose_quorum(facts, restore, progress)
+    });
     let deleted: Vec<_> = deleted.map(|machine| machine.name.clone()).collect();
     if !deleted.is_empty() {
         return fence(restore, progress, deleted);
@@ -40,13 +49,22 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -
     let wait = |(reason, message): (_, String)| Decision::waiting(Some(progress), reason, message);
     match progress.phase {
         Phase::Preparing => enter(Phase::Saving),
-        Phase::Saving if needs_safety_snapshot(facts, restore, progress) => wait(restore.source_wait()),
-        Phase::Saving => enter(Phase::Fencing),
+        Phase::Saving if !restore.is_ready_for_fencing() => wait(restore.source_wait(facts.now)),
+        Phase::Saving => {
+            restore.obstacle().map_or_else(|| enter(Phase::Fencing), |cause| wait((reason::BLOCKED, cause)))
+        }
         Phase::Fencing => delete_old_machines(facts, restore, progress),
         Phase::Loading if facts.nodes.is_ok() => enter(Phase::Finishing),
-        Phase::Loading => wait(receiver_wait(restore, new)),
+        Phase::Loading => {
+            let (reason, message) = receiver_wait(facts, restore, new);
+            let is_suspect = restore.stall.is_some() && reason == reason::IN_PROGRESS;
+            wait((
+                reason,
+                if is_suspect { format!("{message}. The load balancer must forward to its address") } else { message },
+            ))
+        }
         Phase::Repairing => Decision::acting(progress, Step::Repair(progress.clone()), "Removing the lost members"),
-        Phase::Finishing => finish(facts, progress, new),
+        Phase::Finishing => finish::until_serving(facts, restore, progress, new),
         Phase::Planning | Phase::Completed | Phase::Aborted => Decision::ended(progress),
     }
 }
@@ -72,11 +90,19 @@ fn prepare(facts: &Facts, restore: &RestoreFacts, progress: &Progress, name: &st
     Some(match facts.machine(name) {
         Some(new) if new.deleting.is_none() && has_answered => return None,
         _ if progress.phase != Phase::Preparing => Decision::entering(Phase::Preparing, progress, facts.now),
-        None => Decision::acting(progress, Step::CreateMachine(name.to_owned()), format!("Creating Machine {name}")),
+        None => match restore.obstacle().or_else(|| plan::version_mismatch(facts, restore, restore.source.as_ref()?)) {
+            Some(obstacle) => wait(reason::BLOCKED, obstacle),
+            None => {
+                Decision::acting(progress, Step::CreateMachine(name.to_owned()), format!("Creating Machine {name}"))
+            }
+        },
         Some(new) if new.deleting.is_some() => wait(reason::IN_PROGRESS, format!("Waiting for the deletion of {name}")),
         Some(new) if !new.provider_id.is_empty() => {
-            let (reason, message) = receiver_wait(restore, Some(new));
+            let (reason, message) = receiver_wait(facts, restore, Some(new));
             wait(reason, message)
+        }
+        Some(_) if restore.prerequisites.machines(VmState::WithoutAddress).any(|waiting| waiting == name) => {
+            free_address(facts, restore, progress)
         }
         Some(new) => {
             let state = conditions::get(&new.conditions, INFRASTRUCTURE).map_or("it is new", |vm| &vm.message);
@@ -87,8 +113,8 @@ fn prepare(facts: &Facts, restore: &RestoreFacts, progress: &Progress, name: &st
 
 /// Returns what a new Machine with a VM waits for. After some minutes it reports that its node has not joined, which
 /// alone is not a failure.
-fn receiver_wait(restore: &RestoreFacts, new: Option<&MachineFact>) -> (&'static str, String) {
-    let (reason, message) = restore.source_wait();
+fn receiver_wait(facts: &Facts, restore: &RestoreFacts, new: Option<&MachineFact>) -> (&'static str, String) {
+    let (reason, message) = restore.source_wait(facts.now);
     let problem =
         new.and_then(|new| conditions::get(&new.conditions, INFRASTRUCTURE)).filter(|vm| vm.status == "False");
     match problem {
@@ -99,13 +125,61 @@ fn receiver_wait(restore: &RestoreFacts, new: Option<&MachineFact>) -> (&'static
     }
 }
 
-fn needs_safety_snapshot(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> bool {
+/// Returns the decision while the new Machine waits for an address. A Machine without a VM has no data, and goes first.
+fn free_address(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> Decision {
+    let wait = |(reason, message): (_, String)| Decision::waiting(Some(progress), reason, message);
+    let Some(pool) = &restore.prerequisites.full_pool else {
+        return wait((reason::IN_PROGRESS, "Waiting for the address of the new Machine".to_owned()));
+    };
+    if needs_safety_snapshot(restore, progress) && are_all_deleted(facts, progress) {
+        return wait(restore.source_wait(facts.now));
+    }
+    if let Some(leaving) = facts.machines.iter().find(|machine| machine.deleting.is_some()) {
+        return wait((
+            reason::IN_PROGRESS,
+            format!("Waiting for the address of Machine {}, or add entries to pool {pool}", leaving.name),
+        ));
+    }
+    // A site that is wrong may deny a VM that runs.
+    match restore
+        .prerequisites
+        .machines(VmState::Deleted)
+        .find(|name| restore.probes.get(*name) == Some(&Probe::Silent))
+    {
+        Some(lost) => fence(restore, progress, vec![lost.clone()]),
+        None => wait((reason::BLOCKED, warnings::full_pool(pool))),
+    }
+}
+
+impl RestoreFacts {
+    /// Whether the add-on has done its part of `Saving`, so that only the last checks remain.
+    pub fn is_ready_for_fencing(&self) -> bool {
+        let saving = self.progress.as_ref().filter(|progress| progress.phase == Phase::Saving);
+        saving.is_some_and(|progress| !needs_safety_snapshot(self, progress) && has_data(self, Some(progress)))
+    }
+}
+
+fn needs_safety_snapshot(restore: &RestoreFacts, progress: &Progress) -> bool {
     let is_stored = restore.source.as_ref().is_some_and(|source| source.safety_snapshot.is_some());
-    let runs = |name: &String| facts.machine(name).is_some_and(|machine| machine.deleting.is_none());
-    progress.plan.safety_snapshot
-        && !is_stored
-        && restore.spec.skip_safety_snapshot != Some(true)
-        && progress.plan.delete.iter().any(runs)
+    progress.plan.safety_snapshot && !is_stored && restore.spec.skip_safety_snapshot != Some(true)
+}
+
+fn are_all_deleted(facts: &Facts, progress: &Progress) -> bool {
+    progress.plan.delete.iter().filter_map(|name| facts.machine(name)).all(|machine| machine.deleting.is_some())
+}
+
+/// Whether an old Machine may go without the removal of its member. Until then, the control plane completes its deletion
+/// in the usual way.
+fn may_lose_quorum(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> bool {
+    let is_given_up = are_all_deleted(facts, progress) && !needs_safety_snapshot(restore, progress);
+    is_given_up || !progress.plan.safety_snapshot || progress.phase >= Phase::Fencing && has_data(restore, None)
+}
+
+/// Whether the add-on has the prepared data; with `progress`, it must have confirmed that in this phase. A repair needs no
+/// data, and an add-on that records no keys prepares it only in `Loading`.
+fn has_data(restore: &RestoreFacts, progress: Option<&Progress>) -> bool {
+    let Some(source) = restore.source.as_ref().filter(|source| source.keys.is_some()) else { return true };
+    source.ready_in.is_some_and(|since| progress.is_none_or(|progress| progress.since == since))
 }
 
 fn delete_old_machines(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> Decision {
@@ -113,6 +187,10 @@ fn delete_old_machines(facts: &Facts, restore: &RestoreFacts, progress: &Progres
     let old: Vec<_> = progress.plan.delete.iter().filter_map(|name| facts.machine(name)).collect();
     let running: Vec<_> = old.iter().filter(|it| it.deleting.is_none()).map(|it| it.name.clone()).collect();
     if !running.is_empty() {
+        if !has_data(restore, None) {
+            let (reason, message) = restore.source_wait(facts.now);
+            return wait(reason, message);
+        }
         return fence(restore, progress, running);
     }
     let is_off = |name: &String| restore.spec.assume_off.contains(name);
@@ -138,23 +216,4 @@ fn delete_old_machines(facts: &Facts, restore: &RestoreFacts, progress: &Progres
         }
     }
     Decision::entering(if progress.machine.is_some() { Phase::Loading } else { Phase::Repairing }, progress, facts.now)
-}
-
-fn finish(facts: &Facts, progress: &Progress, new: Option<&MachineFact>) -> Decision {
-    let message = match new {
-        _ if facts.nodes.is_err() => {
-            "Waiting for the API server. Its kubelet may restart it only after five minutes".to_owned()
-        }
-        Some(new) if new.node.is_none() => format!(
-            "Waiting for the Node of Machine {}. If a webhook with failurePolicy Fail refuses it, relax that webhook",
-            new.name
-        ),
-        Some(new) if !new.is_true(machine::API_SERVER) => format!("Waiting for the API server of Machine {}", new.name),
-        _ if facts.etcd.view().is_none() => "Waiting for the pod of etcd".to_owned(),
-        _ => {
-            let done = Progress { phase: Phase::Completed, since: facts.now, ..progress.clone() };
-            return Decision { step: Some(Step::Complete(done.clone())), ..Decision::ended(&done) };
-        }
-    };
-    Decision::waiting(Some(progress), reason::IN_PROGRESS, message)
 }

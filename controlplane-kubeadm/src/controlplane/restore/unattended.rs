@@ -4,12 +4,12 @@
 use cluster_api::{paused, v1beta2::Cluster};
 use kube::ResourceExt;
 use manager::{Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer, clock::Clock};
-use operations::restore::reason;
+use operations::{EtcdRestore, concurrency::Operation, restore::reason};
 
 use super::{
+    super::observe::{BY_CLUSTER, Caches, cluster_of, control_plane_of_cluster},
     act,
-    decide::restore::Decision,
-    observe::{BY_CLUSTER, Caches, cluster_of, control_plane_of_cluster},
+    decide::Decision,
 };
 use crate::api::v1beta2::KubeadmControlPlane;
 
@@ -19,7 +19,7 @@ struct RestoreReconciler {
     clock: std::sync::Arc<dyn Clock>,
 }
 
-pub(super) fn register(manager: &mut Manager, caches: &Caches) {
+pub fn register(manager: &mut Manager, caches: &Caches) {
     let reconciler = RestoreReconciler { caches: caches.clone(), writer: manager.writer(), clock: manager.clock() };
     let (of_cluster, all) = (caches.restores.clone(), caches.restores.clone());
     manager
@@ -37,15 +37,24 @@ pub(super) fn register(manager: &mut Manager, caches: &Caches) {
 }
 
 /// Returns why no control plane reconciles the restores of a cluster.
-fn obstacle(name: &str, cluster: Option<&Cluster>, control_plane: Option<&KubeadmControlPlane>) -> Option<String> {
+fn obstacle(
+    restore: &EtcdRestore,
+    cluster: Option<&Cluster>,
+    control_plane: Option<&KubeadmControlPlane>,
+) -> Option<String> {
+    let name = &restore.spec.cluster_name;
     let Some(cluster) = cluster else {
         return Some(format!("Cluster {name} does not exist in this namespace: check spec.clusterName"));
     };
+    let is_paused = control_plane.is_some_and(|found| paused::is_paused(Some(cluster), &found.metadata));
+    if let Some((_, reason)) =
+        restore.spec.operation().obstacle(&Operation::of_cluster(cluster.is_deleting(), is_paused))
+    {
+        return Some(format!("Cluster {name} is not restored, because {reason}"));
+    }
     let state = match control_plane {
-        _ if cluster.is_deleting() => "is being deleted",
         None => "has no KubeadmControlPlane",
         Some(found) if found.metadata.deletion_timestamp.is_some() => "has a control plane that is being deleted",
-        Some(found) if paused::is_paused(Some(cluster), &found.metadata) => "or its control plane is paused: resume it",
         Some(_) if !cluster.is_infrastructure_provisioned() => "waits for its infrastructure",
         Some(_) => return None,
     };
@@ -58,7 +67,7 @@ impl Reconciler for RestoreReconciler {
         let cluster = self.caches.clusters.get(&cluster_of(&restore));
         let control_plane = cluster.as_deref().and_then(control_plane_of_cluster);
         let control_plane = control_plane.and_then(|key| self.caches.control_planes.get(&key));
-        let obstacle = obstacle(&restore.spec.cluster_name, cluster.as_deref(), control_plane.as_deref());
+        let obstacle = obstacle(&restore, cluster.as_deref(), control_plane.as_deref());
         let is_deleted = restore.metadata.deletion_timestamp.is_some();
         if let Some(cluster) = cluster.filter(|_| !is_deleted && obstacle.is_none())
             && act::own_restore(&self.writer, &restore, &cluster).await?

@@ -1,0 +1,62 @@
+//! Connects to a member of a cluster's etcd: directly, or else through the API server.
+
+use etcd::{Alarm, CLIENT_PORT, EtcdClient, peer::dial};
+use futures::future::join_all;
+use manager::workload::PortForward;
+
+use crate::{
+    data::interface::{Host, Members},
+    problem::{Reason, Result},
+    workload::unavailable,
+};
+
+/// A connection to a member.
+pub struct Member {
+    pub client: EtcdClient,
+    pub version: String,
+    /// It carries a connection through the API server.
+    pub forward: Option<PortForward>,
+}
+
+/// Connects to a voter that has a leader and intact data, a follower if possible.
+pub async fn choose(members: &Members) -> Result<Member> {
+    let mut chosen = Err(Reason::ClusterUnavailable.because("The cluster has no control plane Machine with a VM"));
+    for host in members.hosts.iter().cycle().skip(members.attempt).take(members.hosts.len()) {
+        match connect(members, host).await {
+            // If the followers have failed before, the leader may be the only one that works.
+            Ok((member, is_leader)) if !is_leader || members.attempt > 0 => return Ok(member),
+            Ok((leader, _)) => chosen = Ok(leader),
+            Err(problem) => chosen = chosen.or(Err(problem)),
+        }
+    }
+    chosen
+}
+
+/// Returns the member of a host, and whether it leads.
+async fn connect(members: &Members, Host { name, addresses }: &Host) -> Result<(Member, bool)> {
+    let options = &members.options;
+    let unfit = || Reason::SnapshotFailed.because(format!("etcd on {name} is a learner, is corrupt or has no leader"));
+    // A port-forward passes the whole database through the API server, the kubelet and the container runtime.
+    let direct = addresses.iter().map(|address| async move {
+        EtcdClient::connect(dial((*address, CLIENT_PORT).into(), options).await.ok()?, options, name).await.ok()
+    });
+    let mut forward = None;
+    let mut client = match (join_all(direct).await.into_iter().flatten().next(), &members.workload) {
+        (Some(client), _) => client,
+        (None, Some(workload)) => {
+            let opened = workload.port_forward("kube-system", &format!("etcd-{name}"), CLIENT_PORT).await;
+            let stream = forward.insert(opened.map_err(unavailable)?).take_stream().ok_or_else(unfit)?;
+            EtcdClient::connect(stream, options, name).await?
+        }
+        (None, None) => {
+            return Err(Reason::ClusterUnavailable.because(format!(
+                "Neither the API server nor port 2379 of {name} answers: open that port to the management cluster"
+            )));
+        }
+    };
+    let view = client.view().await?;
+    let own = view.members.iter().find(|member| !member.version.is_empty());
+    let own = own.filter(|own| view.leader != 0 && !own.learner && !own.alarms.contains(&Alarm::Corrupt));
+    let own = own.ok_or_else(unfit)?;
+    Ok((Member { version: own.version.clone(), client, forward }, own.id == view.leader))
+}

@@ -1,0 +1,43 @@
+//! Reads whether a new Machine could start, only when the next step depends on that.
+
+use crypto::pki;
+use kubeadm::{pki::Purpose, rotation::revision};
+use manager::{ObjectKey, ReconcileError, secrets::text};
+use operations::concurrency::Operation;
+
+use super::{
+    super::{
+        ControlPlaneReconciler,
+        decide::successor::{self, Need},
+        facts::Facts,
+    },
+    ManagementState,
+};
+use crate::credentials::Reader;
+
+impl ControlPlaneReconciler {
+    /// Completes the facts with the state of the credentials, and with the obstacle for a successor.
+    pub(in crate::controlplane) async fn observe_successor(
+        &self,
+        observed: &ManagementState,
+        facts: &mut Facts,
+    ) -> Result<(), ReconcileError> {
+        let cluster = ObjectKey::of(&*observed.cluster);
+        let reader = Reader::live(&self.replacer.secrets, &cluster);
+        let authority = self.secrets.get(&observed.desired, &Purpose::ClusterCa.secret_name(&cluster.name)).await?;
+        let rotated = authority.filter(|secret| revision(&**secret) > 0);
+        // A rotation holds with two CAs after its object was deleted.
+        if rotated.as_ref().is_some_and(|secret| pki::split(&text(secret, "tls.crt")).len() > 1) {
+            facts.running.push(Operation::Trust);
+        }
+        facts.successor_obstacle = match successor::need(facts) {
+            Some(Need::Credentials) if rotated.is_some() || observed.rotation.is_some() => reader.obstacle().await?,
+            Some(Need::Everything { leaving }) => {
+                let subject = observed.desired.subject(&observed.cluster, &observed.machines);
+                self.replacer.prerequisites(subject, reader).await?.obstacle(Some(&leaving))
+            }
+            _ => None,
+        };
+        Ok(())
+    }
+}
