@@ -323,6 +323,11 @@ const SCENARIOS: &[Scenario] = &[
     },
     Scenario { name: "a lost quorum is named", clusters: &[(28, 3, 0, BootFormat::Ignition)], run: Run::LostQuorum },
     Scenario {
+        name: "a year of one cluster, with rotation and recovery",
+        clusters: &[(43, 1, 1, BootFormat::Ignition)],
+        run: Run::Year,
+    },
+    Scenario {
         name: "recovery with crashes: two rollbacks from S3, and a repair",
         clusters: &[(29, 1, 1, BootFormat::CloudConfig)],
         run: Run::Recovery,
@@ -347,7 +352,6 @@ const SCENARIOS: &[Scenario] = &[
         clusters: &[(34, 1, 1, BootFormat::Ignition)],
         run: Run::Rotation,
     },
-    Scenario { name: "a year of one cluster", clusters: &[(43, 1, 1, BootFormat::Ignition)], run: Run::Year },
     Scenario {
         name: "no write fails in a rollout of three behind a load balancer",
         clusters: &[(35, 3, 0, BootFormat::CloudConfig)],

@@ -233,8 +233,7 @@ fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
     }
     let decision = match (progress, &restore.unread) {
         (_, Some(error)) => {
-            let has_lasted = progress.is_none() && facts.now.duration_since(restore.created) >= REACTION;
-            let reason = if has_lasted { reason::BLOCKED } else { reason::IN_PROGRESS };
+            let reason = if progress.is_none() { restore.short_wait(facts.now) } else { reason::IN_PROGRESS };
             let waiting = Decision::waiting(progress, reason, format!("A check cannot be made: {error}"));
             // The plan stays, because its ID would not return.
             Decision { plan: restore.shown.clone(), ..waiting }
@@ -251,16 +250,17 @@ fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
 }
 
 impl RestoreFacts {
+    /// Returns the reason of a wait before the confirmation that ends soon, or needs a person.
+    fn short_wait(&self, now: Timestamp) -> &'static str {
+        if now.duration_since(self.created) < REACTION { reason::IN_PROGRESS } else { reason::BLOCKED }
+    }
+
     /// Returns reason and message of a wait for the add-on.
     fn source_wait(&self, now: Timestamp) -> (&'static str, String) {
         match &self.source_state {
             Some(state) if state.status == "False" => (reason::BLOCKED, state.message.clone()),
             Some(state) => (reason::IN_PROGRESS, state.message.clone()),
-            None => {
-                let reason =
-                    if now.duration_since(self.created) < REACTION { reason::IN_PROGRESS } else { reason::BLOCKED };
-                (reason, "Waiting for the add-on backup, which must be installed".to_owned())
-            }
+            None => (self.short_wait(now), "Waiting for the add-on backup, which must be installed".to_owned()),
         }
     }
 

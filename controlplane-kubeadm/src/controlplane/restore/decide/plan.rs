@@ -149,7 +149,7 @@ fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
                 "etcd on Machine {name} has a leader that does not answer here: open port 2380 of all control plane \
                  machines to the management cluster"
             );
-            return Err((reason::IN_PROGRESS, message));
+            return Err((restore.short_wait(facts.now), message));
         };
         logs.insert(name, log);
     }

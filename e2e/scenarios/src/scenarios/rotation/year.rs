@@ -1,5 +1,7 @@
 //! What happens to one cluster in a year, on real nodes.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use crypto::pki;
 use kube::ResourceExt;
@@ -19,6 +21,7 @@ use crate::{
         user::User,
         workload::{self, Kubectl},
     },
+    wait,
 };
 
 /// A snapshot, a rotation of everything, a rollout, the restore of that snapshot, and the repair of a quorum that was lost
@@ -84,6 +87,12 @@ async fn repair_with_failed_host(environment: &mut Environment, user: &User<'_>)
         |index: usize| machines[index].node_name().map(|node| format!("vms/{node}")).context("a Machine has no Node");
     let failed = vm(0)?;
     environment.site.request(Method::POST, &format!("{failed}/power-off"), &json!({})).await?;
+    // The end of that task sets the status.
+    wait::until(Duration::from_secs(60), async || {
+        let is_off = steps::vms(environment, &user.shape).await?.iter().any(|vm| vm["status"] == "stopped");
+        Ok(wait::met(is_off, || format!("{failed} still runs")))
+    })
+    .await?;
     environment.site.request(Method::PUT, &format!("{failed}/status"), &json!({"status": "unknown"})).await?;
     environment.site.request(Method::DELETE, &vm(1)?, &json!({})).await?;
     let repair = format!(
