@@ -118,6 +118,7 @@ impl Prerequisites {
                     .filter(|_| file["encoding"].is_null() && file["contentFormat"].is_null())?
                     .as_bytes(),
             ),
+            None if config["ignition"].to_string().contains(encryption::PATH) => return None,
             None => None,
         };
         let offered: Vec<_> = file.into_iter().chain(secret).filter_map(Configuration::parse).collect();
@@ -127,7 +128,10 @@ impl Prerequisites {
             || format!("Secret {}", self.encryption_secret),
             |_| "spec.kubeadmConfigSpec.files".to_owned(),
         );
-        Some(format!("{source} lacks the encryption key of Machine {machine}: copy it from its {}", encryption::PATH))
+        Some(format!(
+            "{source} lacks the encryption key of Machine {machine}: copy it from its {}, or from `basalt-backup export`",
+            encryption::PATH
+        ))
     }
 }
 
@@ -247,6 +251,8 @@ mod tests {
         assert_eq!(found.missing_key(&json!({}), Some(right.as_bytes())), None);
         assert!(found.missing_key(&json!({}), Some(right.replace("right", "wrong").as_bytes())).is_some());
         assert!(found.missing_key(&json!({}), None).is_some());
+        let ignition = json!({"ignition": {"containerLinuxConfig": {"additionalConfig": encryption::PATH}}});
+        assert_eq!(found.missing_key(&ignition, None), None);
         for (field, content) in [("content", json!(right)), ("contentFrom", json!({}))] {
             assert_eq!(found.missing_key(&json!({"files": [{"path": encryption::PATH, field: content}]}), None), None);
         }
