@@ -302,7 +302,8 @@ async fn check_workloads(environment: &Environment, shape: &Shape) -> Result<()>
     Ok(())
 }
 
-/// Tries the first credentials with curl, at every port that takes them.
+/// Tries the first credentials with curl, at every port that takes them. etcd is asked with TLS 1.2, because
+/// with 1.3 its alert follows the handshake, and the reset of the connection can overtake it.
 async fn check_refusals(environment: &mut Environment, user: &User<'_>) -> Result<()> {
     let mut commands = r#"for part in certificate key; do
             kubectl config view --kubeconfig first.kubeconfig --raw --output jsonpath="{.users[0].user.client-$part-data}" | base64 -d
@@ -318,7 +319,9 @@ async fn check_refusals(environment: &mut Environment, user: &User<'_>) -> Resul
             commands.push_str(&format!(
                 "refused --cert first.pem https://{address}:6443/api
                  refused --oauth2-bearer \"$(cat first.token)\" https://{address}:6443/api
-                 {{ curl --silent --show-error --insecure --http1.1 --cert etcd.pem https://{address}:2379/version 2>&1 || true; }} | grep alert\n"
+                 {{ curl --silent --show-error --insecure --http1.1 --tls-max 1.2 --cert etcd.pem https://{address}:2379/version 2>&1 || true; }} > answer
+                 cat answer
+                 grep --quiet --extended-regexp 'alert (unknown ca|bad certificate)' answer\n"
             ));
         }
     }
