@@ -233,7 +233,8 @@ impl Context {
         let joined = machines.iter().filter(|machine| machine.node_name().is_some());
         let nodes = nodes.unwrap_or_else(|| joined.map(|machine| machine.spec.provider_id.clone()).collect());
         let host = |machine: &Arc<Machine>| Host {
-            name: machine.node_name().map_or_else(|| machine.name_any(), str::to_owned),
+            name: machine.name_any(),
+            node: machine.node_name().unwrap_or_default().to_owned(),
             addresses: machine.ip_addresses(),
         };
         let hosts = machines.iter().filter(|machine| machine.is_control_plane()).map(host).collect();

@@ -25,8 +25,10 @@ pub struct Members {
 
 /// A control plane machine.
 pub struct Host {
-    /// Name of its Node, or of its Machine while that is unknown.
+    /// Name of its Machine.
     pub name: String,
+    /// Name of its Node; empty while that is unknown, as after a move without the API server.
+    pub node: String,
     /// Its addresses.
     pub addresses: Vec<IpAddr>,
 }

@@ -33,24 +33,24 @@ pub async fn choose(members: &Members) -> Result<Member> {
 }
 
 /// Returns the member of a host, and whether it leads.
-async fn connect(members: &Members, Host { name, addresses }: &Host) -> Result<(Member, bool)> {
+async fn connect(members: &Members, Host { name, node, addresses }: &Host) -> Result<(Member, bool)> {
     let options = &members.options;
     let unfit = || Reason::SnapshotFailed.because(format!("etcd on {name} is a learner, is corrupt or has no leader"));
     // A port-forward passes the whole database through the API server, the kubelet and the container runtime.
     let direct = addresses.iter().map(|address| async move {
-        EtcdClient::connect(dial((*address, CLIENT_PORT).into(), options).await.ok()?, options, name).await.ok()
+        EtcdClient::connect(dial((*address, CLIENT_PORT).into(), options).await.ok()?, options, node).await.ok()
     });
     let mut forward = None;
     let mut client = match (join_all(direct).await.into_iter().flatten().next(), &members.workload) {
         (Some(client), _) => client,
-        (None, Some(workload)) => {
-            let opened = workload.port_forward("kube-system", &format!("etcd-{name}"), CLIENT_PORT).await;
+        (None, Some(workload)) if !node.is_empty() => {
+            let opened = workload.port_forward("kube-system", &format!("etcd-{node}"), CLIENT_PORT).await;
             let stream = forward.insert(opened.map_err(unavailable)?).take_stream().ok_or_else(unfit)?;
-            EtcdClient::connect(stream, options, name).await?
+            EtcdClient::connect(stream, options, node).await?
         }
-        (None, None) => {
+        (None, _) => {
             return Err(Reason::ClusterUnavailable.because(format!(
-                "Neither the API server nor port 2379 of {name} answers: open that port to the management cluster"
+                "etcd on {name} answers neither through the API server nor at port 2379: open that port to the management cluster"
             )));
         }
     };

@@ -72,7 +72,8 @@ impl Setup {
 
     /// There is no API server, and the name of the Node is not known.
     async fn take(&self, store: &Store, second: i64) -> Result<Snapshot> {
-        let hosts = vec![Host { name: "machine".to_owned(), addresses: vec![self.member.client().ip()] }];
+        let hosts =
+            vec![Host { name: "machine".to_owned(), node: String::new(), addresses: vec![self.member.client().ip()] }];
         let members = Members { hosts, options: self.fixture.options.clone(), workload: None, attempt: 0 };
         let time = Timestamp::from_second(second).unwrap();
         let subject = Subject { time, kubernetes: "v1.36.8".to_owned(), nodes: Vec::new(), objects: Vec::new() };

@@ -29,7 +29,7 @@ pub struct EtcdClient {
 }
 
 impl EtcdClient {
-    /// Connects to the member on `node` over `stream`.
+    /// Connects to the member on `node` over `stream`. With an empty name, any member may answer.
     pub async fn connect<S>(stream: S, options: &ConnectOptions, node: &str) -> Result<Self, Error>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -114,6 +114,7 @@ impl EtcdClient {
         let (own, listed) = (listed.header.map(|header| header.member_id), listed.members);
         // A member has no name until it has started.
         if let Some(other) = listed.iter().find(|it| Some(it.id) == own && !it.name.is_empty() && it.name != self.node)
+            && !self.node.is_empty()
         {
             return Err(Error::Connect {
                 node: self.node.clone(),
