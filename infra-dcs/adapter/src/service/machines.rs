@@ -503,7 +503,13 @@ mod tests {
     use super::*;
 
     fn owner() -> Owner {
-        Owner { management_cluster: "mc".into(), resource: "ns/m".into(), uid: "u1".into(), cluster: "ns/c".into() }
+        Owner {
+            management_cluster: "mc".into(),
+            resource: "ns/m".into(),
+            uid: "u1".into(),
+            cluster: "ns/c".into(),
+            rival_management_cluster: String::new(),
+        }
     }
 
     #[test]

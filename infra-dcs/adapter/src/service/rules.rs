@@ -57,6 +57,7 @@ pub(super) async fn put(session: &Session, request: PutExclusionRuleRequest) -> 
             session: String::new(),
             compute_cluster_urn: request.compute_cluster_urn,
             name: request.name,
+            owner: request.owner,
         },
     )
     .await

@@ -265,7 +265,7 @@ async fn marks_only_the_vm_of_the_same_machine_again() {
         .await;
         let (service, session) = at(&stub).await;
         let owner = Some(v1::Owner { resource: resource.into(), ..moved.clone() });
-        let request = v1::MarkMachineRequest { session, urn: "urn:sites:S:vms:i-1".into(), owner };
+        let request = v1::MarkMachineRequest { session, urn: "urn:sites:S:vms:i-1".into(), owner, take_over: false };
         let outcome = seen(service.mark_machine(Request::new(request)).await);
         assert_eq!(outcome.err().map(|error| error.reason), expected);
         assert_eq!(stub.count("PUT", "/vms/i-1"), usize::from(expected.is_none()));
@@ -467,8 +467,12 @@ async fn reads_console_output_if_supported() {
     })
     .await;
     let (service, session) = at(&stub).await;
-    let of =
-        |id: &str| v1::GetConsoleRequest { session: session.clone(), urn: format!("urn:sites:S:vms:{id}"), lines: 9 };
+    let of = |id: &str| v1::GetConsoleRequest {
+        session: session.clone(),
+        urn: format!("urn:sites:S:vms:{id}"),
+        lines: 9,
+        owner: None,
+    };
     assert_eq!(seen(service.get_console(Request::new(of("i-1"))).await).unwrap().output, "last words");
     assert_eq!(stub.calls(|call| call.is("POST", "getConsoleOutput"))[0].body, json!({"length": 9}));
     assert!(seen(service.get_console(Request::new(of("i-2"))).await).is_err());

@@ -65,7 +65,13 @@ async fn at(stub: &Stub) -> (Service, String) {
 }
 
 fn owner() -> v1::Owner {
-    v1::Owner { management_cluster: "mc".into(), resource: "ns/m".into(), uid: "u1".into(), cluster: "ns/c".into() }
+    v1::Owner {
+        management_cluster: "mc".into(),
+        resource: "ns/m".into(),
+        uid: "u1".into(),
+        cluster: "ns/c".into(),
+        rival_management_cluster: String::new(),
+    }
 }
 
 /// Returns the results of a read and of a write.

@@ -35,7 +35,7 @@ impl Site {
     /// Returns the last lines of a VM's console output.
     pub async fn console(&self, urn: &str, lines: u32) -> Result<String, MachineError> {
         let console = self.call(|mut client, session| async move {
-            client.get_console(v1::GetConsoleRequest { session, urn: urn.to_owned(), lines }).await
+            client.get_console(v1::GetConsoleRequest { session, urn: urn.to_owned(), lines, owner: None }).await
         });
         Ok(console.await?.output)
     }
@@ -82,7 +82,7 @@ impl Site {
     ) -> Result<Option<v1::ExclusionRule>, MachineError> {
         let rule = self.call(|mut client, session| {
             let (compute_cluster_urn, name) = (compute_cluster.to_owned(), name.to_owned());
-            let request = v1::GetExclusionRuleRequest { session, compute_cluster_urn, name };
+            let request = v1::GetExclusionRuleRequest { session, compute_cluster_urn, name, owner: None };
             async move { client.get_exclusion_rule(request).await }
         });
         unless_missing(rule.await)

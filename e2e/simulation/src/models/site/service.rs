@@ -170,7 +170,7 @@ impl MachineService for Service {
     }
 
     async fn mark_machine(&self, request: Request<v1::MarkMachineRequest>) -> Reply<v1::Task> {
-        let v1::MarkMachineRequest { session, urn, owner } = request.into_inner();
+        let v1::MarkMachineRequest { session, urn, owner, .. } = request.into_inner();
         self.open(&session)?.vms.entry(urn.clone()).and_modify(|vm| vm.owner = owner);
         Ok(Response::new(finished(&urn)))
     }

@@ -117,6 +117,7 @@ impl ClusterReconciler {
             name: key.name.clone(),
             machine_urns: machine_urns.into_iter().collect(),
             owner: Some(v1::Owner {
+                rival_management_cluster: String::new(),
                 management_cluster: self.management.uid().await?,
                 resource: context.key.to_string(),
                 uid: context.infra.metadata.uid.clone().unwrap_or_default(),
@@ -147,7 +148,7 @@ impl ClusterReconciler {
         for rule in known.difference(desired) {
             let call = site.call(|mut client, session| {
                 let (compute_cluster_urn, name) = (rule.compute_cluster.clone(), rule.name.clone());
-                let request = v1::DeleteExclusionRuleRequest { session, compute_cluster_urn, name };
+                let request = v1::DeleteExclusionRuleRequest { session, compute_cluster_urn, name, owner: None };
                 async move { client.delete_exclusion_rule(request).await }
             });
             match fault::around("cluster-delete-rule", call).await {

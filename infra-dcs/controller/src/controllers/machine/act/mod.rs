@@ -345,6 +345,7 @@ impl MachineReconciler {
         let cluster =
             context.owner.as_ref().map(|owner| owner.spec.cluster_name.clone()).or_else(|| context.cluster_name());
         Ok(v1::Owner {
+            rival_management_cluster: String::new(),
             management_cluster: self.management.uid().await?,
             resource: context.key.to_string(),
             uid: context.machine.metadata.uid.clone().unwrap_or_default(),

@@ -136,7 +136,8 @@ impl MachineReconciler {
         self.vm_cache.remove(&context.key);
         let owner = self.owner_mark(context).await?;
         let call = site.call(|mut client, session| {
-            let request = v1::MarkMachineRequest { session, urn: context.vm_urn(), owner: Some(owner.clone()) };
+            let request =
+                v1::MarkMachineRequest { session, urn: context.vm_urn(), owner: Some(owner.clone()), take_over: false };
             async move { client.mark_machine(request).await }
         });
         if let Err(error) = fault::around("machine-mark", call).await {
