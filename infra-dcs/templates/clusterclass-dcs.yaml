@@ -5,7 +5,7 @@ apiVersion: cluster.x-k8s.io/v1beta2
 kind: ClusterClass
 metadata:
   name: dcs
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   infrastructure:
     templateRef:
@@ -274,7 +274,7 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSClusterTemplate
 metadata:
   name: dcs
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -290,7 +290,7 @@ apiVersion: controlplane.cluster.x-k8s.io/v1beta2
 kind: KubeadmControlPlaneTemplate
 metadata:
   name: dcs-control-plane-2 # The spec cannot be changed, so each revision has another name.
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -302,7 +302,8 @@ spec:
         users:
         - name: boot
           sudo: ALL=(ALL) NOPASSWD:ALL
-          sshAuthorizedKeys: ["${DCS_SSH_KEY}"]
+          # The first use of a variable decides whether it is required. This one is; its length is ${#DCS_SSH_KEY}
+          sshAuthorizedKeys: ['${DCS_SSH_KEY//'/''}']
         ntp:
           servers: ${DCS_NTP_SERVERS:=[]}
           # `true` if the variable is set. Otherwise, the settings of the image remain.
@@ -360,7 +361,8 @@ spec:
             - name: node-labels
               value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
         clusterConfiguration:
-          imageRepository: ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
+          imageRepository: |2-
+            ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
           encryptionAlgorithm: ECDSA-P256
           apiServer:
             extraVolumes:
@@ -379,43 +381,59 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate
 metadata:
   name: dcs-control-plane
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
       vmTemplateName: variable
       ipHostPoolRef:
         name: variable
-        apiGroup: ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
-        kind: ${DCS_POOL_KIND:=DCSIpHostnamePool}
+        apiGroup: !!str ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
+        kind: !!str ${DCS_POOL_KIND:=DCSIpHostnamePool}
       bootMediaLayout: ${DCS_BOOT_MEDIA_LAYOUT:=Ignition}
       location:
         type: folder
-        name: ${DCS_FOLDER}
+        name: |2-
+          ${DCS_FOLDER}
+      # The first use of a variable decides whether it is required. These are not:
+      # ${DCS_DNS_SERVERS:=""}
+      # ${DCS_DATASTORE_CLUSTER:=""}
+      # ${DCS_DATASTORE:=""}
       vmConfig:
-        dvSwitchName: ${DCS_SWITCH}
-        portGroupName: ${DCS_PORT_GROUP}
-        dns: ${DCS_DNS_SERVERS:=""}
+        dvSwitchName: |2-
+          ${DCS_SWITCH}
+        portGroupName: |2-
+          ${DCS_PORT_GROUP}
+        dns: |2-
+          ${DCS_DNS_SERVERS}
         dcsMachineDiskSpec: # GB; 0 is the size in the VM template
         - quantity: 0
           systemVolume: true
-          datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-          datastoreName: ${DCS_DATASTORE:=""}
+          datastoreClusterName: |2-
+            ${DCS_DATASTORE_CLUSTER}
+          datastoreName: |2-
+            ${DCS_DATASTORE}
         - quantity: 100
           path: /var/lib/containerd
           format: xfs
-          datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-          datastoreName: ${DCS_DATASTORE:=""}
+          datastoreClusterName: |2-
+            ${DCS_DATASTORE_CLUSTER}
+          datastoreName: |2-
+            ${DCS_DATASTORE}
         - quantity: 100
           path: /var/lib/kubelet
           format: xfs
-          datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-          datastoreName: ${DCS_DATASTORE:=""}
+          datastoreClusterName: |2-
+            ${DCS_DATASTORE_CLUSTER}
+          datastoreName: |2-
+            ${DCS_DATASTORE}
         - quantity: 10
           path: /var/lib/etcd
           format: xfs
-          datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-          datastoreName: ${DCS_DATASTORE:=""}
+          datastoreClusterName: |2-
+            ${DCS_DATASTORE_CLUSTER}
+          datastoreName: |2-
+            ${DCS_DATASTORE}
         dcsMachineCpuSpec:
           quantity: 4
         dcsMachineMemorySpec: # MB
@@ -425,7 +443,7 @@ apiVersion: bootstrap.cluster.x-k8s.io/v1beta2
 kind: KubeadmConfigTemplate
 metadata:
   name: dcs-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -433,7 +451,8 @@ spec:
       users:
       - name: boot
         sudo: ALL=(ALL) NOPASSWD:ALL
-        sshAuthorizedKeys: ["${DCS_SSH_KEY}"]
+        # The first use of a variable decides whether it is required. This one is; its length is ${#DCS_SSH_KEY}
+        sshAuthorizedKeys: ['${DCS_SSH_KEY//'/''}']
       ntp:
         servers: ${DCS_NTP_SERVERS:=[]}
         # `true` if the variable is set. Otherwise, the settings of the image remain.
@@ -484,38 +503,52 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate
 metadata:
   name: dcs-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
       vmTemplateName: variable
       ipHostPoolRef:
         name: variable
-        apiGroup: ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
-        kind: ${DCS_POOL_KIND:=DCSIpHostnamePool}
+        apiGroup: !!str ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
+        kind: !!str ${DCS_POOL_KIND:=DCSIpHostnamePool}
       bootMediaLayout: ${DCS_BOOT_MEDIA_LAYOUT:=Ignition}
       location:
         type: folder
-        name: ${DCS_FOLDER}
+        name: |2-
+          ${DCS_FOLDER}
+      # The first use of a variable decides whether it is required. These are not:
+      # ${DCS_DNS_SERVERS:=""}
+      # ${DCS_DATASTORE_CLUSTER:=""}
+      # ${DCS_DATASTORE:=""}
       vmConfig:
-        dvSwitchName: ${DCS_SWITCH}
-        portGroupName: ${DCS_PORT_GROUP}
-        dns: ${DCS_DNS_SERVERS:=""}
+        dvSwitchName: |2-
+          ${DCS_SWITCH}
+        portGroupName: |2-
+          ${DCS_PORT_GROUP}
+        dns: |2-
+          ${DCS_DNS_SERVERS}
         dcsMachineDiskSpec: # GB; 0 is the size in the VM template
         - quantity: 0
           systemVolume: true
-          datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-          datastoreName: ${DCS_DATASTORE:=""}
+          datastoreClusterName: |2-
+            ${DCS_DATASTORE_CLUSTER}
+          datastoreName: |2-
+            ${DCS_DATASTORE}
         - quantity: 100
           path: /var/lib/containerd
           format: xfs
-          datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-          datastoreName: ${DCS_DATASTORE:=""}
+          datastoreClusterName: |2-
+            ${DCS_DATASTORE_CLUSTER}
+          datastoreName: |2-
+            ${DCS_DATASTORE}
         - quantity: 100
           path: /var/lib/kubelet
           format: xfs
-          datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-          datastoreName: ${DCS_DATASTORE:=""}
+          datastoreClusterName: |2-
+            ${DCS_DATASTORE_CLUSTER}
+          datastoreName: |2-
+            ${DCS_DATASTORE}
         dcsMachineCpuSpec:
           quantity: 4
         dcsMachineMemorySpec: # MB

@@ -1,13 +1,16 @@
 # Objects that the cluster templates refer to. Replace the values, and apply the file in the namespace of the cluster
-# before the cluster. The provider documentation describes all fields.
+# before the cluster. Quote names that YAML would read as something else, such as "310" or "Hall #2". The provider
+# documentation describes all fields.
 apiVersion: v1
 kind: Secret
 metadata:
   name: dcs-credentials
 stringData:
   endpoint: https://10.0.0.1:7443
-  authUser: capi
-  authKey: password of the user
+  authUser: |- # in this form, any characters remain as they are
+    capi
+  authKey: |-
+    password of the user
   userType: interconnect # or domain
   site: "" # ID of the site, if the user has access to several
   caBundle: "" # certificates of the site's authority in PEM format; empty for the public authorities

@@ -19,21 +19,23 @@ spec:
     variables:
     - name: controlPlaneEndpoint
       value:
-        host: ${DCS_CONTROL_PLANE_HOST}
+        host: |2-
+          ${DCS_CONTROL_PLANE_HOST}
         port: ${DCS_CONTROL_PLANE_PORT:=6443}
         # include vrid.yaml
     - name: credentialsSecret
-      value: ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
+      value: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
     - name: vmTemplate
-      value: ${DCS_VM_TEMPLATE}
+      value: |2-
+        ${DCS_VM_TEMPLATE}
     - name: controlPlaneMachines
       value:
-        pool: ${DCS_CONTROL_PLANE_POOL:=control-plane}
+        pool: !!str ${DCS_CONTROL_PLANE_POOL:=control-plane}
         cpus: ${DCS_CONTROL_PLANE_CPUS:=4}
         memory: ${DCS_CONTROL_PLANE_MEMORY:=8192}
     - name: workerMachines
       value:
-        pool: ${DCS_WORKER_POOL:=workers}
+        pool: !!str ${DCS_WORKER_POOL:=workers}
         cpus: ${DCS_WORKER_CPUS:=4}
         memory: ${DCS_WORKER_MEMORY:=8192}
 ---

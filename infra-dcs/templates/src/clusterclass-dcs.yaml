@@ -4,7 +4,7 @@ apiVersion: cluster.x-k8s.io/v1beta2
 kind: ClusterClass
 metadata:
   name: dcs
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   infrastructure:
     templateRef:
@@ -247,7 +247,7 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSClusterTemplate
 metadata:
   name: dcs
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -263,7 +263,7 @@ apiVersion: controlplane.cluster.x-k8s.io/v1beta2
 kind: KubeadmControlPlaneTemplate
 metadata:
   name: dcs-control-plane-2 # The spec cannot be changed, so each revision has another name.
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -275,7 +275,7 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate
 metadata:
   name: dcs-control-plane
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -293,7 +293,7 @@ apiVersion: bootstrap.cluster.x-k8s.io/v1beta2
 kind: KubeadmConfigTemplate
 metadata:
   name: dcs-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -303,7 +303,7 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate
 metadata:
   name: dcs-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:

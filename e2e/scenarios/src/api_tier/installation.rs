@@ -35,9 +35,14 @@ async fn with_clusterctl(server: &Server<'_>, toolchain: &Path, dir: &Path) -> R
     generate(String::new(), &["--describe"]).await?;
     let objects = manifests::documents(&generate(String::new(), &[]).await?)?;
     has_options(server, &objects, "downwardAPI", &json!({"defaultMode": 0o444})).await?;
-    for (kind, source) in
-        [("nfs", "{server: 10.0.0.5, path: /export/media}"), ("persistentVolumeClaim", "{claimName: capdcs-media}")]
-    {
+    let variables = "CAPI_DIAGNOSTICS_ADDRESS: '[::]:8443'\nCAPI_INSECURE_DIAGNOSTICS: true\n";
+    let objects = manifests::documents(&generate(variables.to_owned(), &[]).await?)?;
+    let settings = json!({"DIAGNOSTICS_ADDRESS": "[::]:8443", "INSECURE_DIAGNOSTICS": "true"});
+    ensure!(objects.iter().any(|object| object["data"] == settings), "no ConfigMap has {settings}");
+    for (kind, source) in [
+        ("nfs", r#"{server: 10.0.0.5, path: "/export/media #2"}"#),
+        ("persistentVolumeClaim", r#"{claimName: "1042"}"#),
+    ] {
         let variables = format!("DCS_MEDIA_VOLUME_TYPE: {kind}\nDCS_MEDIA_VOLUME_SOURCE: '{source}'\n");
         let objects = manifests::documents(&generate(variables, &[]).await?)?;
         has_options(server, &objects, kind, &serde_saphyr::from_str(source)?).await?;

@@ -14,6 +14,7 @@ mod self_managed;
 mod server;
 mod stored_versions;
 mod templates;
+mod variables;
 mod writing;
 
 use std::{

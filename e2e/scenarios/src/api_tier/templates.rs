@@ -5,19 +5,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use xtask::paths;
 
-use super::{Check, check, objects::NAMESPACE, published, server::Server};
+use super::{Check, check, objects::NAMESPACE, published, server::Server, variables};
 use crate::{clusterctl, demo, manifests, process};
 
 /// Variables without a default.
 const VARIABLES: [(&str, &str); 7] = [
     ("DCS_CONTROL_PLANE_HOST", "127.0.0.9"),
     ("DCS_DATASTORE_CLUSTER", "nodes"),
-    ("DCS_FOLDER", "kubernetes"),
-    ("DCS_PORT_GROUP", "nodes"),
-    ("DCS_SSH_KEY", "ssh-ed25519 AAAA user"),
+    ("DCS_FOLDER", "Hall #2"),
+    ("DCS_PORT_GROUP", "310"),
+    ("DCS_SSH_KEY", r"ssh-ed25519 AAAA corp\user@laptop"),
     ("DCS_SWITCH", "kubernetes"),
     ("DCS_VM_TEMPLATE", "node"),
 ];
@@ -26,18 +26,33 @@ pub fn checks<'a>(server: &'a Server<'a>, toolchain: &'a Path) -> Result<Vec<Che
     let directory = paths::workspace().join("infra-dcs/templates");
     let templates = fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
     let files = templates.filter(|entry| !entry.as_ref().is_ok_and(|entry| entry.path().is_dir()));
-    let checks = files.map(|template| {
+    let mut checks = Vec::new();
+    for template in files {
         let template = template?.path();
         let name = template.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(check(format!("{name} passes a server-side dry run"), is_accepted(server, toolchain, template)))
-    });
-    checks.collect()
+        let accepted = is_accepted(server, toolchain, template.clone());
+        checks.push(check(format!("{name} passes a server-side dry run"), accepted));
+        let unchanged = async move { variables::pass_unchanged(toolchain, &template).await };
+        checks.push(check(format!("{name} keeps the values of its variables"), unchanged));
+    }
+    let required = requires_variables(toolchain, directory.join("cluster-template.yaml"));
+    checks.push(check("cluster-template.yaml requires the variables without a default", required));
+    Ok(checks)
+}
+
+async fn requires_variables(toolchain: &Path, template: PathBuf) -> Result<()> {
+    let mut generate = clusterctl::command(toolchain, &paths::run_dir("api"));
+    generate.args(["generate", "cluster", "a", "--target-namespace=a", "--kubernetes-version=v1.36.3", "--from"]);
+    let error = process::output(generate.arg(template), None).await.err().context("no variable is required")?;
+    let required = "[DCS_CONTROL_PLANE_HOST, DCS_FOLDER, DCS_PORT_GROUP, DCS_SSH_KEY, DCS_SWITCH, DCS_VM_TEMPLATE]";
+    ensure!(error.to_string().contains(required), "{error}");
+    Ok(())
 }
 
 async fn is_accepted(server: &Server<'_>, toolchain: &Path, template: PathBuf) -> Result<()> {
     let mut generate = clusterctl::command(toolchain, &paths::run_dir("api"));
     generate
-        .args(["generate", "cluster", "generated", "--control-plane-machine-count=3", "--worker-machine-count=2"])
+        .args(["generate", "cluster", "1042", "--control-plane-machine-count=3", "--worker-machine-count=2"])
         .arg(format!("--kubernetes-version={}", demo::pinned_version()?))
         .arg(format!("--target-namespace={NAMESPACE}"))
         .arg("--from")

@@ -148,7 +148,7 @@ fn values(environment: &Environment, shape: &Shape) -> Result<Vec<(&'static str,
         ("v1.37.0", next),
     ];
     let others = [
-        ("authUser: capi", "authUser: basalt"),
+        ("    capi\n", "    basalt\n"),
         ("password of the user", "Basalt@12345"),
         ("SWITCH=nodes", "SWITCH=dvs-kubernetes"),
         ("PORT_GROUP=nodes", "PORT_GROUP=pg-nodes"),

@@ -1,8 +1,8 @@
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: Cluster
 metadata:
-  name: ${CLUSTER_NAME}
-  namespace: ${NAMESPACE}
+  name: !!str ${CLUSTER_NAME}
+  namespace: !!str ${NAMESPACE}
   labels:
     cluster.x-k8s.io/cluster-name: "${CLUSTER_NAME}"
     # With another value, the ClusterResourceSet below does not select the cluster.

@@ -4,7 +4,8 @@ initConfiguration:
 joinConfiguration:
   # include kubelet.yaml
 clusterConfiguration:
-  imageRepository: ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
+  imageRepository: |2-
+    ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
   encryptionAlgorithm: ECDSA-P256
   apiServer:
     extraVolumes:

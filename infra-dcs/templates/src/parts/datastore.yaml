@@ -1,2 +1,4 @@
-datastoreClusterName: ${DCS_DATASTORE_CLUSTER:=""}
-datastoreName: ${DCS_DATASTORE:=""}
+datastoreClusterName: |2-
+  ${DCS_DATASTORE_CLUSTER}
+datastoreName: |2-
+  ${DCS_DATASTORE}

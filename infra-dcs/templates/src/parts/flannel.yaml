@@ -42,7 +42,7 @@ spec:
       - operator: Exists
       containers:
       - name: flanneld
-        image: ${DCS_FLANNEL_IMAGE_REPOSITORY:=ghcr.io/flannel-io}/flannel:v0.28.9
+        image: "${DCS_FLANNEL_IMAGE_REPOSITORY:=ghcr.io/flannel-io}/flannel:v0.28.9"
         # The tunnel uses the address of the node, not that of another NIC or the virtual address of the API server.
         command: [/opt/bin/flanneld, --kube-subnet-mgr, --ip-masq, --iface=$(HOST_IP)]
         env:

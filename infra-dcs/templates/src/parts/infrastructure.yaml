@@ -8,16 +8,17 @@ spec:
   infrastructureRef:
     apiGroup: infrastructure.cluster.x-k8s.io
     kind: DCSCluster
-    name: ${CLUSTER_NAME}
+    name: !!str ${CLUSTER_NAME}
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSCluster
 metadata:
-  name: ${CLUSTER_NAME}
-  namespace: ${NAMESPACE}
+  name: !!str ${CLUSTER_NAME}
+  namespace: !!str ${NAMESPACE}
 spec:
   controlPlaneLoadBalancer:
-    host: ${DCS_CONTROL_PLANE_HOST}
+    host: |2-
+      ${DCS_CONTROL_PLANE_HOST}
     port: ${DCS_CONTROL_PLANE_PORT:=6443}
     # include vrid.yaml
     # `internal` if the variable is set, otherwise `external`. clusterctl has no other way to write a condition.
@@ -26,5 +27,5 @@ spec:
     enabled: ${DCS_CONTROL_PLANE_HA:=false}
   failureDomains: ${DCS_FAILURE_DOMAINS:=[]}
   credentialSecretRef:
-    name: ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
+    name: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
   networkType: kube-ovn # has no effect

@@ -2,13 +2,14 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate
 metadata:
   name: ${CLUSTER_NAME}-control-plane
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
-      vmTemplateName: ${DCS_VM_TEMPLATE}
+      vmTemplateName: |2-
+        ${DCS_VM_TEMPLATE}
       ipHostPoolRef:
-        name: ${DCS_CONTROL_PLANE_POOL:=control-plane}
+        name: !!str ${DCS_CONTROL_PLANE_POOL:=control-plane}
         # include pool-kind.yaml
       # include control-plane-vm.yaml
         dcsMachineCpuSpec:
@@ -20,13 +21,14 @@ apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate
 metadata:
   name: ${CLUSTER_NAME}-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
-      vmTemplateName: ${DCS_WORKER_VM_TEMPLATE:=${DCS_VM_TEMPLATE}}
+      vmTemplateName: |2-
+        ${DCS_WORKER_VM_TEMPLATE:=${DCS_VM_TEMPLATE}}
       ipHostPoolRef:
-        name: ${DCS_WORKER_POOL:=workers}
+        name: !!str ${DCS_WORKER_POOL:=workers}
         # include pool-kind.yaml
       # include vm.yaml
         dcsMachineCpuSpec:
@@ -38,7 +40,7 @@ apiVersion: bootstrap.cluster.x-k8s.io/v1beta2
 kind: KubeadmConfigTemplate
 metadata:
   name: ${CLUSTER_NAME}-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   template:
     spec:
@@ -48,9 +50,9 @@ apiVersion: cluster.x-k8s.io/v1beta2
 kind: MachineHealthCheck
 metadata:
   name: ${CLUSTER_NAME}-control-plane
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
-  clusterName: ${CLUSTER_NAME}
+  clusterName: !!str ${CLUSTER_NAME}
   selector:
     matchLabels:
       cluster.x-k8s.io/control-plane: ""
@@ -60,9 +62,9 @@ apiVersion: cluster.x-k8s.io/v1beta2
 kind: MachineHealthCheck
 metadata:
   name: ${CLUSTER_NAME}-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
-  clusterName: ${CLUSTER_NAME}
+  clusterName: !!str ${CLUSTER_NAME}
   selector:
     matchLabels:
       cluster.x-k8s.io/deployment-name: ${CLUSTER_NAME}-workers

@@ -2,7 +2,7 @@ apiVersion: addons.cluster.x-k8s.io/v1beta2
 kind: ClusterResourceSet
 metadata:
   name: ${CLUSTER_NAME}-flannel
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
   strategy: Reconcile # Changes of the ConfigMap reach the cluster.
   clusterSelector:
@@ -17,7 +17,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: ${CLUSTER_NAME}-flannel
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 data:
   flannel.yaml: |
     # include flannel.yaml

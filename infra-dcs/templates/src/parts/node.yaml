@@ -2,7 +2,8 @@ format: ${DCS_BOOT_FORMAT:=ignition}
 users:
 - name: boot
   sudo: ALL=(ALL) NOPASSWD:ALL
-  sshAuthorizedKeys: ["${DCS_SSH_KEY}"]
+  # The first use of a variable decides whether it is required. This one is; its length is ${#DCS_SSH_KEY}
+  sshAuthorizedKeys: ['${DCS_SSH_KEY//'/''}']
 ntp:
   servers: ${DCS_NTP_SERVERS:=[]}
   # `true` if the variable is set. Otherwise, the settings of the image remain.

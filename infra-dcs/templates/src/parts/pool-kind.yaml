@@ -1,2 +1,2 @@
-apiGroup: ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
-kind: ${DCS_POOL_KIND:=DCSIpHostnamePool}
+apiGroup: !!str ${DCS_POOL_API_GROUP:=infrastructure.cluster.x-k8s.io}
+kind: !!str ${DCS_POOL_KIND:=DCSIpHostnamePool}

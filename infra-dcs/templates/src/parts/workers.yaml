@@ -2,14 +2,14 @@ apiVersion: cluster.x-k8s.io/v1beta2
 kind: MachineDeployment
 metadata:
   name: ${CLUSTER_NAME}-workers
-  namespace: ${NAMESPACE}
+  namespace: !!str ${NAMESPACE}
 spec:
-  clusterName: ${CLUSTER_NAME}
+  clusterName: !!str ${CLUSTER_NAME}
   replicas: ${WORKER_MACHINE_COUNT}
   selector: {}
   template:
     spec:
-      clusterName: ${CLUSTER_NAME}
+      clusterName: !!str ${CLUSTER_NAME}
       version: ${KUBERNETES_VERSION}
       bootstrap:
         configRef:
