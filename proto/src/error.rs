@@ -39,8 +39,12 @@ impl std::error::Error for MachineError {}
 
 /// Type of [`MachineError::resource`]: the host that receives uploads.
 pub const UPLOAD_HOST: &str = "upload host";
-/// Type of [`MachineError::resource`]: the name of a VM that was not created for the caller.
+/// Type of [`MachineError::resource`]: the name of a VM that does not belong to the caller.
 pub const FOREIGN_MACHINE: &str = "foreign machine";
+/// Type of [`MachineError::resource`]: the name of a volume that belongs to another resource.
+pub const FOREIGN_VOLUME: &str = "foreign volume";
+/// Type of [`MachineError::resource`]: the file name of a boot medium that does not belong to the caller.
+pub const FOREIGN_MEDIUM: &str = "foreign medium";
 /// Type of [`MachineError::resource`]: a datastore that does not support uploads.
 pub const UPLOAD_DATASTORE: &str = "upload datastore";
 /// Type of [`MachineError::resource`]: a user whose password has expired or must be changed.

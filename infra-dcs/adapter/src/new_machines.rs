@@ -47,14 +47,14 @@ impl NewMachines {
         machines.insert(path, NewMachine { created: Instant::now(), owner, drive, attempt: Some(attempt.to_owned()) });
     }
 
-    /// Returns whether a VM was created for this owner.
-    pub fn belongs_to(&self, path: &str, owner: &Owner) -> bool {
-        self.with(path, |known| known.owner == *owner).unwrap_or_default()
+    /// Returns the owner for which a VM was created.
+    pub fn owner(&self, path: &str) -> Option<Owner> {
+        self.with(path, |known| known.owner.clone())
     }
 
     /// Forgets a VM unless the site has shown it with the owner for which it was created.
     pub fn confirm(&self, path: &str, shown: Option<&Owner>) {
-        if shown.is_none_or(|shown| !self.belongs_to(path, shown)) {
+        if shown.is_none() || self.owner(path).as_ref() != shown {
             self.machines.lock().remove(path);
         }
     }
@@ -91,10 +91,10 @@ mod tests {
             machines.insert(path.to_owned(), own.clone(), path, Drive::Unused);
             machines.confirm(path, shown);
         }
-        assert_eq!(["/1", "/2", "/3"].map(|path| machines.belongs_to(path, &own)), [true, false, false]);
-        assert!(!machines.belongs_to("/1", &other) && machines.drive("/1") == Drive::Unused);
+        assert_eq!(["/1", "/2", "/3"].map(|path| machines.owner(path)), [Some(own), None, None]);
+        assert_eq!(machines.drive("/1"), Drive::Unused);
         assert_eq!(["/1", "/1", "/2"].map(|attempt| machines.take_first_upload(attempt)), [true, false, false]);
         tokio::time::advance(LIFETIME).await;
-        assert!(!machines.belongs_to("/1", &own) && machines.drive("/1") == Drive::Unknown);
+        assert!(machines.owner("/1").is_none() && machines.drive("/1") == Drive::Unknown);
     }
 }

@@ -17,9 +17,9 @@ use crate::{
     inventory,
     output::Output,
     secret::Secret,
-    service::{files::Files, machines, share, volumes},
+    service::{files::Files, share, volumes},
     session::{Session, Sessions},
-    vrm::{path_of, wire},
+    vrm::{marks, path_of, wire},
 };
 
 /// Kinds of the lists in the input. Without a complete list, existing objects would seem to be missing.
@@ -214,7 +214,7 @@ type MarkedVms = BTreeMap<String, (Owner, String)>;
 pub async fn compare(session: &Session, objects: &Objects) -> Result<Report, MachineError> {
     let path = |kind: &str| format!("{}/{kind}", session.site_path);
     let vms: Vec<wire::Vm> = session.vrm.list(&path("vms"), &[("isTemplate", "false")], "vms").await?;
-    let marked: MarkedVms = vms.iter().filter_map(|vm| Some((vm.urn.clone(), machines::mark_of(vm)?))).collect();
+    let marked: MarkedVms = vms.iter().filter_map(|vm| Some((vm.urn.clone(), marks::of_vm(vm)?))).collect();
     let volumes: Vec<wire::Volume> = session.vrm.list(&path("volumes"), &[], "volumes").await?;
     let site = session.site_path.rsplit('/').next().unwrap_or_default().to_owned();
     let (mut report, mut others, mut unmarked) = (Report { site, ..Report::default() }, 0, 0);
@@ -228,7 +228,7 @@ pub async fn compare(session: &Session, objects: &Objects) -> Result<Report, Mac
         }
     }
     for volume in &volumes {
-        let Some(owner) = volumes::mark_of(volume) else {
+        let Some(owner) = marks::of_volume(volume) else {
             unmarked += u32::from(volumes::is_pool_name(&volume.name));
             continue;
         };
@@ -316,19 +316,19 @@ async fn compare_media(
     }
     for (place, names) in places {
         for name in names {
-            let Some((machine, attempt)) = media_name(&name) else { continue };
+            let (namespace, chosen) = marks::of_file(&name);
+            // Names with a date, such as `installer-20260401.iso`, are not from this provider.
+            let named = marks::machine_of_medium(chosen).filter(|(_, attempt)| attempt.parse::<u32>().is_err());
+            let Some((machine, attempt)) = named else { continue };
+            let (machine, known) = match namespace {
+                Some(namespace) => (format!("{namespace}/{machine}"), &objects.machines),
+                None => (machine.to_owned(), &objects.machine_names),
+            };
             let has_vm = marked.values().any(|(_, known)| known.starts_with(attempt));
-            if !has_vm && !objects.machine_names.contains(machine) {
+            if !has_vm && !known.contains(&machine) {
                 report.add("boot medium", format!("{name} on {place}"), format!("DCSMachine {machine}"));
             }
         }
     }
     Ok(())
-}
-
-/// Returns the machine and the begin of the attempt's UUID from the file name of a boot medium. Names with a date, such
-/// as `installer-20260401.iso`, are not from this provider.
-fn media_name(file: &str) -> Option<(&str, &str)> {
-    let (machine, attempt) = file.strip_suffix(".iso")?.rsplit_once('-')?;
-    (volumes::is_short_hash(attempt) && attempt.parse::<u32>().is_err()).then_some((machine, attempt))
 }

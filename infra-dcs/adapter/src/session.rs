@@ -11,7 +11,7 @@ use dcs_proto::{
     MachineError,
     credentials::is_same_site,
     error::Reason,
-    v1::{MediaShare, OpenSessionRequest, UserType},
+    v1::{MediaShare, OpenSessionRequest, Owner, UserType},
 };
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -24,6 +24,7 @@ use crate::{
     task_tracker::TaskTracker,
     vrm::{
         Account, Rate, Trust, Vrm,
+        ownership::Check,
         wire::{NamedObject, UnpagedLists},
     },
 };
@@ -58,6 +59,11 @@ pub struct Session {
 }
 
 impl Session {
+    /// Returns the check of objects for the owner of a request.
+    pub fn check<'a>(&'a self, owner: Option<&'a Owner>) -> Check<'a> {
+        Check::new(&self.vrm, &self.site_path, &self.new_machines, owner)
+    }
+
     /// Returns the version of the site, or an empty text if it is not known.
     pub async fn site_version(&self) -> String {
         let found: Value =

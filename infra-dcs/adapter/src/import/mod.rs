@@ -156,7 +156,8 @@ impl<R: FnMut(String)> Import<'_, R> {
         (body["name"], body["description"]) = (json!(self.name), json!(self.description()));
         (self.report)(format!("Importing {} as VM template {}.", self.source.url, self.name));
         let path = format!("{}/vms/action/import", self.session.site_path);
-        let started = self.session.vrm.send(Method::POST, &path, &[], Some(&body)).await.map_err(may_continue)?;
+        let permit = self.session.check(None).creation();
+        let started = permit.send(Method::POST, &path, &[], Some(&body)).await.map_err(may_continue)?;
         let task = tasks::started(self.session, &started, "");
         self.finish(&task.entity_urn.clone(), task).await
     }
@@ -201,7 +202,8 @@ impl<R: FnMut(String)> Import<'_, R> {
     }
 
     async fn delete(&self, urn: &str) -> Result<(), MachineError> {
-        match self.session.vrm.send(Method::DELETE, &path_of(urn)?, &[], None).await {
+        let template = self.session.check(None).vm(urn).await?;
+        match template.send(Method::DELETE, &template.object().path, &[], None).await {
             Err(error) if codes::is(&error, codes::done::MACHINE_GONE) => Ok(()),
             sent => wait(self.session, tasks::started(self.session, &sent?, urn), |_| {}).await?.map_or(Ok(()), Err),
         }

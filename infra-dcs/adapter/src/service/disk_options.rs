@@ -9,7 +9,7 @@ use crate::{
     fault,
     profile::Feature,
     session::Session,
-    vrm::{codes, path_of, wire},
+    vrm::{codes, ownership::Permit, path_of, wire},
 };
 
 /// Options for new disks. See the [module](self).
@@ -81,8 +81,9 @@ impl DiskOptions {
 
 /// Sends a request that creates disks on these datastores, or attaches one. Retries with other options if the site
 /// refused them and `body` depends on them.
-pub(super) async fn send(
+pub(super) async fn send<T>(
     session: &Session,
+    permit: &Permit<'_, T>,
     effect: &'static str,
     path: &str,
     targets: &[Target],
@@ -91,7 +92,7 @@ pub(super) async fn send(
     let mut options = DiskOptions { default_bus: session.lacks(Feature::VirtioDisks).await, ..DiskOptions::default() };
     loop {
         let request = body(options);
-        let sent = fault::around(effect, session.vrm.send(Method::POST, path, &[], Some(&request))).await;
+        let sent = fault::around(effect, permit.send(Method::POST, path, &[], Some(&request))).await;
         let Err(refusal) = &sent else { return sent };
         record_refusal(session, codes::code(refusal), &urns(targets));
         if codes::is(refusal, codes::BUS_REFUSED) {

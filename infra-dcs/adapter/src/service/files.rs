@@ -13,7 +13,12 @@ use serde_json::{Value, json};
 use crate::{
     fault,
     session::Session,
-    vrm::{codes, codes::done, path_of, wire},
+    vrm::{
+        codes,
+        codes::done,
+        ownership::{Medium, Permit},
+        path_of, wire,
+    },
 };
 
 /// Maximum number of upload attempts. Each uses a new ticket, which may lead to another host.
@@ -81,7 +86,13 @@ impl<'a> Files<'a> {
 
     /// Uploads a file, unless one with the same name and size exists. Returns the path by which it is attached to a
     /// CD-ROM drive. `is_first` is whether no earlier call can have stored the file.
-    pub(super) async fn put(&self, name: &str, content: &[u8], is_first: bool) -> Result<String, MachineError> {
+    pub(super) async fn put(
+        &self,
+        medium: &Permit<'_, Medium>,
+        content: &[u8],
+        is_first: bool,
+    ) -> Result<String, MachineError> {
+        let name = &medium.object().name;
         let path = format!("{}@{name}", self.datastore_urn.rsplit(':').next().unwrap_or_default());
         let size = content.len() as u64;
         // File names are unique per content: a file with the same name and size is the same medium.
@@ -89,11 +100,11 @@ impl<'a> Files<'a> {
             if file.size() == Some(size) {
                 return Ok(path);
             }
-            self.delete_file(&file).await?;
+            self.delete_file(medium, &file).await?;
         }
         let mut outcome = Ok(());
         for _ in 0..TRIES {
-            outcome = fault::around("vrm-upload", self.upload(name, content)).await;
+            outcome = fault::around("vrm-upload", self.upload(medium, content)).await;
             // Retry only if the host failed, as the next ticket may name another host. The site itself would refuse
             // again.
             if !outcome.as_ref().is_err_and(|error| error.is_about(UPLOAD_HOST)) {
@@ -119,9 +130,10 @@ impl<'a> Files<'a> {
     }
 
     /// Deletes a file if it exists. Returns false if the site does not list files.
-    pub(super) async fn delete(&self, name: &str) -> Result<bool, MachineError> {
+    pub(super) async fn delete(&self, medium: &Permit<'_, Medium>) -> Result<bool, MachineError> {
+        let name = medium.object().name.as_str();
         match self.find(name).await? {
-            FileLookup::Present(file) => self.delete_file(&file).await.map(|()| true),
+            FileLookup::Present(file) => self.delete_file(medium, &file).await.map(|()| true),
             FileLookup::Absent => Ok(true),
             // Waiting for a file that cannot be found would block the deletion of the machine forever.
             FileLookup::Unlisted => {
@@ -152,10 +164,10 @@ impl<'a> Files<'a> {
     }
 
     /// Uploads a file with a new ticket. If a file with that name exists, the call succeeds without uploading.
-    async fn upload(&self, name: &str, content: &[u8]) -> Result<(), MachineError> {
+    async fn upload(&self, medium: &Permit<'_, Medium>, content: &[u8]) -> Result<(), MachineError> {
         let path = format!("{}/applyUpload", self.path);
-        let body = json!({"fileName": name, "fileSize": content.len()});
-        let asked = self.session.vrm.send::<Ticket>(Method::POST, &path, &[], Some(&body)).await;
+        let body = json!({"fileName": medium.object().name, "fileSize": content.len()});
+        let asked = medium.send::<Ticket>(Method::POST, &path, &[], Some(&body)).await;
         let ticket = match asked {
             Ok(ticket) if ticket.upload_url.is_empty() => {
                 let message = "the site accepted the upload, but returned no URL for it";
@@ -172,14 +184,14 @@ impl<'a> Files<'a> {
         self.session.vrm.upload(&ticket.upload_url, &ticket.token, content.to_vec()).await
     }
 
-    async fn delete_file(&self, file: &File) -> Result<(), MachineError> {
+    async fn delete_file(&self, medium: &Permit<'_, Medium>, file: &File) -> Result<(), MachineError> {
         let id = wire::number(&file.id);
         if id.is_empty() {
             let message = format!("the site returned no ID for file {}; delete it manually", file.name);
             return Err(MachineError::new(Reason::Unsupported, message));
         }
         let path = format!("{}/file/{id}", self.path);
-        let sent = self.session.vrm.send::<Value>(Method::DELETE, &path, &[], None);
+        let sent = medium.send::<Value>(Method::DELETE, &path, &[], None);
         match fault::around("vrm-delete-media", sent).await {
             Ok(_) => Ok(()),
             Err(error) if codes::is(&error, done::FILE_GONE) || error.reason == Reason::NotFound => Ok(()),

@@ -21,17 +21,15 @@ use serde_json::{Value, json};
 
 use super::{
     disk_options::{self, DiskOptions, Target},
-    share, tasks, volumes,
+    media, share, tasks, volumes,
 };
 use crate::{
     fault,
     new_machines::Drive,
     session::Session,
-    vrm::{codes, codes::done, path_of, wire},
+    vrm::{codes, codes::done, marks, path_of, wire},
 };
 
-/// First word in the description of every VM that this provider manages.
-const MARK: &str = "capi-dcs";
 /// Retry interval while a template is busy: it refuses concurrent clones for a moment.
 const TEMPLATE_BUSY: Duration = Duration::from_secs(3);
 
@@ -40,19 +38,24 @@ pub(super) async fn create(session: &Session, request: CreateMachineRequest) -> 
     if request.attempt.is_empty() || owner.uid.is_empty() {
         return Err(MachineError::new(Reason::Invalid, "attempt and owner.uid: must not be empty"));
     }
+    let check = session.check(Some(&owner));
     // If the VM of this attempt has another name by now, the site refuses its UUID below.
     if let Some(known) = find_by_name(session, &request.attempt, &request.name).await? {
-        return adopt(session, &known).await;
+        return adopt(session, &owner, &known).await;
     }
     let path = format!("{}/action/clone", path_of(&request.template_urn)?);
     let template: wire::Vm = session.vrm.get_stable(&path_of(&request.template_urn)?, &[]).await?;
+    let permit = check.clone_of(&template).inspect_err(|_| session.vrm.expire_stable())?;
+    if !request.boot_media_path.is_empty() {
+        check.medium(media::file_of(&request.boot_media_path)).await?;
+    }
     let original = template.vm_config.disks.iter().flatten().find(|disk| disk.sequence_num == 1);
     let template_gib = original.map(|disk| disk.quantity_gb).unwrap_or_default();
     let size = |disk: &DiskSpec| if disk.size_gib == 0 { template_gib } else { disk.size_gib };
     let disks: Vec<_> = request.disks.iter().map(|disk| (disk.datastore_urn.as_str(), size(disk))).collect();
     let targets = disk_options::read_targets(session, &disks).await?;
     let body = |options| clone_body(&request, &owner, &template, &targets, options);
-    let sent = disk_options::send(session, "vrm-clone", &path, &targets, body).await;
+    let sent = disk_options::send(session, &permit, "vrm-clone", &path, &targets, body).await;
     if sent.as_ref().is_err_and(|error| error.reason != Reason::Busy) {
         session.vrm.expire_stable();
     }
@@ -74,7 +77,7 @@ pub(super) async fn create(session: &Session, request: CreateMachineRequest) -> 
         // An earlier clone request of this attempt succeeded in the meantime.
         Err(error) if codes::is(&error, done::UUID_EXISTS) => {
             match find_by_attempt(session, &request.attempt, &request.name).await? {
-                Some(known) => Ok(adopt(session, &known).await?),
+                Some(known) => adopt(session, &owner, &known).await,
                 None => Err(MachineError { reason: Reason::OutcomeUnknown, ..error }),
             }
         }
@@ -97,7 +100,7 @@ async fn find_by_attempt(session: &Session, attempt: &str, name: &str) -> Result
 
 /// Sites that ignore the UUID still keep the description.
 fn is_of_attempt(vm: &wire::Vm, attempt: &str) -> bool {
-    vm.uuid.as_deref() == Some(attempt) || mark_of(vm).is_some_and(|(_, marked)| marked == attempt)
+    vm.uuid.as_deref() == Some(attempt) || marks::of_vm(vm).is_some_and(|(_, marked)| marked == attempt)
 }
 
 /// Returns the VM of an attempt if it has this name. Another VM with the name is a conflict: both would use the same IP
@@ -114,13 +117,15 @@ async fn find_by_name(session: &Session, attempt: &str, name: &str) -> Result<Op
         others.push(vm);
     }
     let Some(other) = others.first() else { return Ok(None) };
-    let owner = mark_of(other).map(|(owner, _)| format!("belongs to {}", owner.resource));
+    let owner = marks::of_vm(other).map(|(owner, _)| format!("belongs to {}", owner.resource));
     let owner = owner.unwrap_or_else(|| "is not managed by this provider".to_owned());
     let message = format!("VM {} is also named {name} and {owner}; rename or delete it", other.urn);
     Err(MachineError::new(Reason::Conflict, message).about(FOREIGN_MACHINE, name))
 }
 
-async fn adopt(session: &Session, vm: &wire::Vm) -> Result<Task, MachineError> {
+/// Returns the task of the VM that an attempt has created. A copy of a machine has the attempt of the original.
+async fn adopt(session: &Session, owner: &Owner, vm: &wire::Vm) -> Result<Task, MachineError> {
+    session.check(Some(owner)).readable(vm)?;
     let running = if vm.status == "creating" { tasks::find_running_task(session, &vm.urn).await? } else { None };
     Ok(running.unwrap_or_else(|| tasks::done(&vm.urn)))
 }
@@ -172,7 +177,7 @@ fn clone_body(
     }
     let mut body = json!({
         "name": request.name,
-        "description": mark(owner, &request.attempt),
+        "description": marks::description(owner, &request.attempt, ""),
         "group": owner.uid,
         "clonedVmUUID": request.attempt,
         // By default, VRM starts the VM before its disks and boot medium are attached.
@@ -195,37 +200,10 @@ fn clone_body(
     body
 }
 
-fn mark(owner: &Owner, attempt: &str) -> String {
-    format!(
-        "{MARK} {} uid={} cluster={} management={} attempt={attempt}",
-        owner.resource, owner.uid, owner.cluster, owner.management_cluster
-    )
-}
-
-/// Parses owner and attempt from the description of a VM. Returns `None` for VMs not managed by this provider.
-pub(crate) fn mark_of(vm: &wire::Vm) -> Option<(Owner, String)> {
-    let mut words = vm.description.as_deref()?.split(' ');
-    if words.next() != Some(MARK) {
-        return None;
-    }
-    let mut owner = Owner { resource: words.next()?.to_owned(), ..Owner::default() };
-    let mut attempt = String::new();
-    for word in words {
-        match word.split_once('=') {
-            Some(("uid", value)) => value.clone_into(&mut owner.uid),
-            Some(("cluster", value)) => value.clone_into(&mut owner.cluster),
-            Some(("management", value)) => value.clone_into(&mut owner.management_cluster),
-            Some(("attempt", value)) => value.clone_into(&mut attempt),
-            _ => {}
-        }
-    }
-    Some((owner, attempt))
-}
-
 pub(super) async fn get(session: &Session, request: GetMachineRequest) -> Result<Machine, MachineError> {
     let path = path_of(&request.urn)?;
     let vm: wire::Vm = session.vrm.get(&path, &[]).await?;
-    session.new_machines.confirm(&path, mark_of(&vm).map(|(owner, _)| owner).as_ref());
+    session.new_machines.confirm(&path, marks::of_vm(&vm).map(|(owner, _)| owner).as_ref());
     let has_succeeded = |task: &str| {
         task.is_empty()
             || session.tasks.get_recent(task, Duration::ZERO).is_some_and(|it| it.state() == TaskState::Done)
@@ -260,7 +238,7 @@ fn addresses(nic: &wire::Nic) -> Vec<String> {
 }
 
 fn translate(vm: wire::Vm, boot_media: String) -> Machine {
-    let (owner, attempt) = mark_of(&vm).map_or((None, String::new()), |(owner, attempt)| (Some(owner), attempt));
+    let (owner, attempt) = marks::of_vm(&vm).map_or((None, String::new()), |(owner, attempt)| (Some(owner), attempt));
     let state = match vm.status.as_str() {
         "running" => PowerState::Running,
         "stopped" => PowerState::Stopped,
@@ -309,9 +287,10 @@ fn translate(vm: wire::Vm, boot_media: String) -> Machine {
 
 /// Moves a VM into a folder. VRM reports success even if it moved nothing: the lists in its response are decisive.
 pub(super) async fn move_to_folder(session: &Session, request: MoveMachineRequest) -> Result<Task, MachineError> {
+    let vm = session.check(request.owner.as_ref()).new_vm(&request.urn).await?;
     let path = format!("{}/folder/action/move-into-folder", session.site_path);
     let body = json!({"elementType": 1, "elementUrns": [request.urn], "parentFolderUrn": request.folder_urn});
-    let sent = session.vrm.send::<wire::MoveResponse>(Method::POST, &path, &[], Some(&body));
+    let sent = vm.send::<wire::MoveResponse>(Method::POST, &path, &[], Some(&body));
     let answer = fault::around("vrm-move", sent).await?;
     let is_it = |element: &&wire::MovedVm| element.vm_id.as_deref() == request.urn.rsplit(':').next();
     if let Some(refused) = answer.failed.iter().flatten().find(is_it) {
@@ -369,52 +348,16 @@ pub(super) async fn find(
     Ok(FindMachinesResponse { machines })
 }
 
-/// Checks that a VM does not belong to another object before it is changed. Returns the VM if it was read for that.
-pub(super) async fn check_owner(
-    session: &Session,
-    path: &str,
-    asking: Option<&Owner>,
-) -> Result<Option<wire::Vm>, MachineError> {
-    if asking.is_none() {
-        return Ok(None);
-    }
-    let vm = session.vrm.get(path, &[]).await?;
-    belongs_to(&vm, asking).map(|()| Some(vm))
-}
-
-/// Like [`check_owner`], for the calls that start a new VM. One that was just created for the owner is not read.
-pub(super) async fn check_new_owner(session: &Session, path: &str, asking: Option<&Owner>) -> Result<(), MachineError> {
-    if asking.is_some_and(|asking| session.new_machines.belongs_to(path, asking)) {
-        return Ok(());
-    }
-    check_owner(session, path, asking).await.map(drop)
-}
-
-/// Fails if a VM has the mark of another object. `clusterctl move` changes the UID of an object, but not its name.
-fn belongs_to(vm: &wire::Vm, asking: Option<&Owner>) -> Result<(), MachineError> {
-    match (mark_of(vm), asking) {
-        (Some((owner, _)), Some(asking)) if owner.uid != asking.uid && owner.resource != asking.resource => {
-            let message = format!("{} belongs to {}, not to {}", vm.name, owner.resource, asking.resource);
-            Err(MachineError::new(Reason::Conflict, message))
-        }
-        _ => Ok(()),
-    }
-}
-
 pub(super) async fn power_on(session: &Session, request: PowerOnRequest) -> Result<Task, MachineError> {
-    let machine = path_of(&request.urn)?;
-    check_new_owner(session, &machine, request.owner.as_ref()).await?;
-    let path = format!("{machine}/action/start");
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], None);
+    let vm = session.check(request.owner.as_ref()).new_vm(&request.urn).await?;
+    let sent = vm.act("start", None);
     accept(session, fault::around("vrm-start", sent).await, done::STARTED, &request.urn)
 }
 
 pub(super) async fn power_off(session: &Session, request: PowerOffRequest) -> Result<Task, MachineError> {
-    let machine = path_of(&request.urn)?;
-    check_owner(session, &machine, request.owner.as_ref()).await?;
-    let path = format!("{machine}/action/stop");
+    let vm = session.check(request.owner.as_ref()).vm(&request.urn).await?;
     let body = json!({"mode": if request.force { "force" } else { "safe" }});
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], Some(&body));
+    let sent = vm.act("stop", Some(&body));
     let accepted = accept(session, fault::around("vrm-stop", sent).await, done::STOPPED, &request.urn);
     accepted.map_err(
         |error| {
@@ -424,22 +367,18 @@ pub(super) async fn power_off(session: &Session, request: PowerOffRequest) -> Re
 }
 
 pub(super) async fn reset(session: &Session, request: ResetMachineRequest) -> Result<Task, MachineError> {
-    let machine = path_of(&request.urn)?;
-    check_owner(session, &machine, request.owner.as_ref()).await?;
-    let (path, body) = (format!("{machine}/action/reboot"), json!({"mode": "force"}));
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], Some(&body));
+    let vm = session.check(request.owner.as_ref()).vm(&request.urn).await?;
+    let body = json!({"mode": "force"});
+    let sent = vm.act("reboot", Some(&body));
     Ok(tasks::started(session, &fault::around("vrm-reset", sent).await?, &request.urn))
 }
 
 pub(super) async fn delete(session: &Session, request: DeleteMachineRequest) -> Result<Task, MachineError> {
-    let path = path_of(&request.urn)?;
     // VRM deletes all attached disks together with the VM. Check them now: this is the last check before data is lost.
-    let vm: wire::Vm = match session.vrm.get(&path, &[]).await {
-        Ok(vm) => vm,
+    let (permit, vm) = match session.check(request.owner.as_ref()).read_vm(&request.urn, &[]).await {
         Err(error) if error.reason == Reason::NotFound => return Ok(tasks::done(&request.urn)),
-        Err(error) => return Err(error),
+        checked => checked?,
     };
-    belongs_to(&vm, request.owner.as_ref())?;
     for disk in vm.vm_config.disks.iter().flatten() {
         let survives = disk.volume_urn.as_ref().is_some_and(|urn| request.surviving_volume_urns.contains(urn))
             || disk.disk_name.as_ref().is_some_and(|name| request.surviving_volume_names.contains(name));
@@ -452,32 +391,38 @@ pub(super) async fn delete(session: &Session, request: DeleteMachineRequest) -> 
         }
     }
     let query = [("isReserveDisks", "0"), ("isFormat", "0")];
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::DELETE, &path, &query, None);
+    let sent = permit.send::<wire::TaskResponse>(Method::DELETE, &permit.object().path, &query, None);
     accept(session, fault::around("vrm-delete", sent).await, done::MACHINE_GONE, &request.urn)
 }
 
 /// Writes the description of a VM for the owner as it is now.
 pub(super) async fn mark_again(session: &Session, request: MarkMachineRequest) -> Result<Task, MachineError> {
-    let (path, owner) = (path_of(&request.urn)?, request.owner.unwrap_or_default());
-    let vm: wire::Vm = session.vrm.get(&path, &[]).await?;
-    let Some((_, attempt)) = mark_of(&vm).filter(|(marked, _)| marked.resource == owner.resource) else {
-        return Err(MachineError::new(Reason::Conflict, format!("{} does not belong to {}", vm.name, owner.resource)));
-    };
-    let body = json!({"description": mark(&owner, &attempt), "group": owner.uid});
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::PUT, &path, &[], Some(&body));
+    let owner = request.owner.unwrap_or_default();
+    let (permit, vm) = session.check(Some(&owner)).vm_to_mark(&request.urn, request.take_over).await?;
+    let (before, attempt) =
+        marks::of_vm(&vm).unwrap_or_else(|| (Owner::default(), vm.uuid.clone().unwrap_or_default()));
+    let mut body = json!({"description": marks::description(&owner, &attempt, marks::text_of_vm(&vm))});
+    // A VM that was taken over keeps the group that its administrator has set.
+    if vm.group.as_deref().is_none_or(|group| group.is_empty() || group == before.uid) {
+        body["group"] = json!(owner.uid);
+    }
+    let path = &permit.object().path;
+    session.new_machines.confirm(path, Some(&owner));
+    let sent = permit.send::<wire::TaskResponse>(Method::PUT, path, &[], Some(&body));
     Ok(tasks::started(session, &fault::around("vrm-mark-machine", sent).await?, &request.urn))
 }
 
 /// Grows a disk. VRM expects the new total size, in MB.
 pub(super) async fn grow_disk(session: &Session, request: GrowDiskRequest) -> Result<Task, MachineError> {
-    let path = format!("{}/action/expandvol", path_of(&request.machine_urn)?);
+    let vm = session.check(request.owner.as_ref()).expansion(&request.machine_urn, &request.volume_urn).await?;
     let body = json!({"volUrn": request.volume_urn, "size": request.size_gib.saturating_mul(1024)});
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], Some(&body));
+    let sent = vm.act("expandvol", Some(&body));
     accept(session, fault::around("vrm-grow-disk", sent).await, done::LARGE_ENOUGH, &request.machine_urn)
 }
 
 pub(super) async fn console(session: &Session, request: GetConsoleRequest) -> Result<Console, MachineError> {
-    let path = format!("{}/action/getConsoleOutput", path_of(&request.urn)?);
+    let vm = session.check(request.owner.as_ref()).content_of_vm(&request.urn).await?;
+    let path = format!("{vm}/action/getConsoleOutput");
     let answer: Value = session.vrm.query(&path, Some(&json!({"length": request.lines}))).await?;
     Ok(Console { output: answer["output"].as_str().unwrap_or_default().to_owned() })
 }
@@ -509,15 +454,6 @@ mod tests {
             uid: "u1".into(),
             cluster: "ns/c".into(),
             rival_management_cluster: String::new(),
-        }
-    }
-
-    #[test]
-    fn round_trips_owner_mark() {
-        let vm = wire::Vm { description: Some(mark(&owner(), "a1")), ..wire::Vm::default() };
-        assert_eq!(mark_of(&vm), Some((owner(), "a1".to_owned())));
-        for description in [None, Some("created manually".to_owned())] {
-            assert_eq!(mark_of(&wire::Vm { description, ..wire::Vm::default() }), None);
         }
     }
 

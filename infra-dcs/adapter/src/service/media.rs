@@ -3,18 +3,17 @@
 
 use dcs_proto::{
     MachineError,
-    error::{RUNNING_DRIVE, Reason},
+    error::{FOREIGN_MEDIUM, RUNNING_DRIVE, Reason},
     v1::{
         AttachBootMediaRequest, BootMedia, DeleteBootMediaRequest, DeleteBootMediaResponse, DetachBootMediaRequest,
         MediaFormat, PutBootMediaRequest, Task,
     },
 };
-use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::{
     files::Files,
-    machines::{accept, check_new_owner, check_owner, media_of},
+    machines::{accept, media_of},
     share, tasks,
 };
 use crate::{
@@ -22,7 +21,12 @@ use crate::{
     new_machines::Drive,
     profile::Feature,
     session::Session,
-    vrm::{codes, codes::done, path_of, wire},
+    vrm::{
+        codes,
+        codes::done,
+        ownership::{Machine, Medium, Permit},
+        wire,
+    },
 };
 
 /// Maximum size of the content of a boot medium, in bytes.
@@ -30,12 +34,10 @@ const LIMIT: usize = 100 << 20;
 
 pub(super) async fn put(session: &Session, request: PutBootMediaRequest) -> Result<BootMedia, MachineError> {
     let image = image(&request).map_err(|problem| MachineError::new(Reason::Invalid, problem))?;
-    let (name, size_bytes) = (&request.file_name, image.len() as u64);
-    if name.is_empty() || name.contains(['/', '@', '\\']) {
-        return Err(MachineError::new(Reason::Invalid, format!("file_name: {name:?} is not a file name")));
-    }
+    let medium = session.check(request.owner.as_ref()).own_medium(&request.file_name)?;
+    let size_bytes = image.len() as u64;
     let path = match &session.media_share {
-        Some(share) => share::put(session, share, name, image).await?,
+        Some(share) => share::put(session, share, &medium, image).await?,
         None if session.lacks(Feature::Uploads).await => {
             let message = "no datastore takes boot media, according to the profile in the credentials Secret; set \
                            mediaShare there, or save a new profile";
@@ -43,7 +45,7 @@ pub(super) async fn put(session: &Session, request: PutBootMediaRequest) -> Resu
         }
         None => {
             Files::on(session, &request.datastore_urn)?
-                .put(name, &image, session.new_machines.take_first_upload(&request.attempt))
+                .put(&medium, &image, session.new_machines.take_first_upload(&request.attempt))
                 .await?
         }
     };
@@ -75,26 +77,32 @@ fn image(request: &PutBootMediaRequest) -> Result<Vec<u8>, String> {
 }
 
 pub(super) async fn attach(session: &Session, request: AttachBootMediaRequest) -> Result<Task, MachineError> {
-    let machine = path_of(&request.machine_urn)?;
-    if !session.lacks(Feature::MediaOnStopped).await {
-        check_new_owner(session, &machine, request.owner.as_ref()).await?;
-    } else if check_owner(session, &machine, request.owner.as_ref()).await?.is_some_and(|vm| vm.status == "stopped") {
-        let error = MachineError::new(Reason::Conflict, "the site attaches media to running VMs only");
-        return Err(error.about(RUNNING_DRIVE, &request.machine_urn));
-    }
-    session.new_machines.set_drive(&machine, Drive::Unknown);
-    match send_attach(session, &machine, &request.path).await {
+    let check = session.check(request.owner.as_ref());
+    let vm = if request.owner.is_some() && session.lacks(Feature::MediaOnStopped).await {
+        let (permit, vm) = check.read_vm(&request.machine_urn, &[]).await?;
+        if vm.status == "stopped" {
+            let error = MachineError::new(Reason::Conflict, "the site attaches media to running VMs only");
+            return Err(error.about(RUNNING_DRIVE, &request.machine_urn));
+        }
+        permit
+    } else {
+        check.new_vm(&request.machine_urn).await?
+    };
+    check.medium(file_of(&request.path)).await?;
+    let machine = &vm.object().path;
+    session.new_machines.set_drive(machine, Drive::Unknown);
+    match send_attach(session, &vm, &request.path).await {
         Err(error) if codes::is(&error, codes::WRONG_POWER) => {
             session.refused.lock().insert(Feature::MediaOnStopped);
             Err(error.about(RUNNING_DRIVE, &request.machine_urn))
         }
         Ok(started) => {
             let task = tasks::started(session, &started, &request.machine_urn);
-            session.new_machines.set_drive(&machine, Drive::Attached { path: request.path, task: task.id.clone() });
+            session.new_machines.set_drive(machine, Drive::Attached { path: request.path, task: task.id.clone() });
             Ok(task)
         }
         Err(error) if codes::is(&error, done::MEDIA_ATTACHED) => {
-            let present = media_of(session, &machine).await?;
+            let present = media_of(session, machine).await?;
             if present == request.path {
                 return Ok(tasks::done(&request.machine_urn));
             }
@@ -105,14 +113,17 @@ pub(super) async fn attach(session: &Session, request: AttachBootMediaRequest) -
 }
 
 /// Asks the site to attach a medium, with the protocol that its location and the release need.
-async fn send_attach(session: &Session, machine: &str, media: &str) -> Result<wire::TaskResponse, MachineError> {
-    let path = &format!("{machine}/action/attachCdrom");
-    let send = |body: Value| async move {
-        fault::around("vrm-attach-media", session.vrm.send(Method::POST, path, &[], Some(&body))).await
-    };
+async fn send_attach(
+    session: &Session,
+    vm: &Permit<'_, Machine>,
+    media: &str,
+) -> Result<wire::TaskResponse, MachineError> {
+    let send = |body: Value| async move { fault::around("vrm-attach-media", vm.act("attachCdrom", Some(&body))).await };
     let protocol = share::protocol(media).unwrap_or("file");
     let mut body = json!({"devicePath": media, "protocol": protocol, "attachAtPowerOn": true});
-    if let Some(share) = session.media_share.as_ref().filter(|share| protocol == "cifs" && !share.user.is_empty()) {
+    // The host sends the password to the server that the path names, which must therefore be that of the share.
+    let share = session.media_share.as_ref().filter(|share| share::path(share, file_of(media)) == media);
+    if let Some(share) = share.filter(|share| protocol == "cifs" && !share.user.is_empty()) {
         (body["username"], body["password"]) = (json!(share.user), json!(share.key));
     }
     if protocol != "file" {
@@ -130,10 +141,9 @@ async fn send_attach(session: &Session, machine: &str, media: &str) -> Result<wi
 }
 
 pub(super) async fn detach(session: &Session, request: DetachBootMediaRequest) -> Result<Task, MachineError> {
-    let machine = path_of(&request.machine_urn)?;
-    session.new_machines.set_drive(&machine, Drive::Unknown);
-    let path = format!("{machine}/action/detachCdrom");
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], None);
+    let vm = session.check(request.owner.as_ref()).new_vm(&request.machine_urn).await?;
+    session.new_machines.set_drive(&vm.object().path, Drive::Unknown);
+    let sent = vm.act("detachCdrom", None);
     accept(session, fault::around("vrm-detach-media", sent).await, done::MEDIA_DETACHED, &request.machine_urn)
 }
 
@@ -141,16 +151,42 @@ pub(super) async fn delete(
     session: &Session,
     request: DeleteBootMediaRequest,
 ) -> Result<DeleteBootMediaResponse, MachineError> {
-    let on_datastore = request.path.split_once('@').map(|(_, name)| name);
-    if share::protocol(&request.path).is_some() || (on_datastore.is_none() && session.media_share.is_some()) {
-        share::delete(session, &request.path).await?;
+    let (check, name) = (session.check(request.owner.as_ref()), file_of(&request.path));
+    if name != request.path || request.owner.is_none() {
+        return delete_file(session, &request, &check.medium(name).await?).await;
+    }
+    // The response to the upload was lost, so an earlier release may have stored the file, under the name alone.
+    let own = check.own_medium(name)?;
+    if own.object().name != name {
+        match check.medium(name).await {
+            Ok(earlier) => drop(delete_file(session, &request, &earlier).await?),
+            Err(error) if error.is_about(FOREIGN_MEDIUM) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    delete_file(session, &request, &own).await
+}
+
+async fn delete_file(
+    session: &Session,
+    request: &DeleteBootMediaRequest,
+    medium: &Permit<'_, Medium>,
+) -> Result<DeleteBootMediaResponse, MachineError> {
+    let has_address = share::protocol(&request.path).is_some();
+    if has_address || (!request.path.contains('@') && session.media_share.is_some()) {
+        share::delete(session, medium).await?;
         // A medium with an address was written to the share, which may not be mounted any more.
-        let unlisted = share::protocol(&request.path).is_some() && share::check(session).await.is_err();
+        let unlisted = has_address && share::check(session).await.is_err();
         return Ok(DeleteBootMediaResponse { unlisted });
     }
-    let name = on_datastore.unwrap_or(&request.path);
-    let is_listed = Files::on(session, &request.datastore_urn)?.delete(name).await?;
+    let is_listed = Files::on(session, &request.datastore_urn)?.delete(medium).await?;
     Ok(DeleteBootMediaResponse { unlisted: !is_listed })
+}
+
+/// Returns the file name in the path of a medium.
+pub(super) fn file_of(path: &str) -> &str {
+    let parts = if share::protocol(path).is_some() { path.rsplit_once('/') } else { path.split_once('@') };
+    parts.map_or(path, |(_, name)| name)
 }
 
 #[cfg(test)]

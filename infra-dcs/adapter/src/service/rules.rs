@@ -14,7 +14,12 @@ use serde_json::{Value, json};
 use crate::{
     fault,
     session::Session,
-    vrm::{codes, codes::done, path_of, wire},
+    vrm::{
+        codes,
+        codes::done,
+        ownership::{Permit, Rule},
+        path_of,
+    },
 };
 
 const EXCLUSION: i64 = 2;
@@ -23,25 +28,28 @@ const MODIFY: i64 = 1;
 const CREATE: i64 = 2;
 
 pub(super) async fn get(session: &Session, request: GetExclusionRuleRequest) -> Result<ExclusionRule, MachineError> {
-    let cluster = cluster(session, &request.compute_cluster_urn).await?;
+    let rule = read(session, &request.compute_cluster_urn, &request.name).await?;
+    session.check(request.owner.as_ref()).content_of_rule(&rule.machine_urns).await?;
+    Ok(rule)
+}
+
+async fn read(session: &Session, compute_cluster_urn: &str, name: &str) -> Result<ExclusionRule, MachineError> {
+    let cluster = cluster(session, compute_cluster_urn).await?;
     check_drs_enabled(&cluster)?;
-    let found = find(&cluster, &request.name)?;
-    found.ok_or_else(|| MachineError::new(Reason::NotFound, format!("rule {} does not exist", request.name)))
+    find(&cluster, name)?.ok_or_else(|| MachineError::new(Reason::NotFound, format!("rule {name} does not exist")))
 }
 
 pub(super) async fn put(session: &Session, request: PutExclusionRuleRequest) -> Result<ExclusionRule, MachineError> {
+    let check = session.check(request.owner.as_ref());
     let cluster = cluster(session, &request.compute_cluster_urn).await?;
     check_drs_enabled(&cluster)?;
     let present = find(&cluster, &request.name)?;
-    if let Some(rule_now) = present.as_ref().filter(|rule| has_same_members(&rule.machine_urns, &request.machine_urns))
-    {
-        return Ok(rule_now.clone());
+    let members_now = present.as_ref().map(|rule| rule.machine_urns.as_slice()).unwrap_or_default();
+    if let Some(rule_now) = present.as_ref().filter(|_| has_same_members(members_now, &request.machine_urns)) {
+        return check.content_of_rule(members_now).await.map(|()| rule_now.clone());
     }
-    let mut members = Vec::new();
-    for urn in &request.machine_urns {
-        let vm: wire::NamedObject = session.vrm.get(&path_of(urn)?, &[]).await?;
-        members.push(json!({"urn": urn, "name": vm.name}));
-    }
+    let permit = check.rule(&request.compute_cluster_urn, members_now, &request.machine_urns).await?;
+    let members: Vec<_> = permit.object().members.iter().map(|(urn, name)| json!({"urn": urn, "name": name})).collect();
     let mut rule = json!({"ruleName": request.name, "ruleType": EXCLUSION, "vms": members});
     match &present {
         Some(rule_now) => {
@@ -50,17 +58,8 @@ pub(super) async fn put(session: &Session, request: PutExclusionRuleRequest) -> 
         }
         None => rule["operationType"] = json!(CREATE),
     }
-    change(session, &request.compute_cluster_urn, rule).await?;
-    get(
-        session,
-        GetExclusionRuleRequest {
-            session: String::new(),
-            compute_cluster_urn: request.compute_cluster_urn,
-            name: request.name,
-            owner: request.owner,
-        },
-    )
-    .await
+    change(&permit, rule).await?;
+    read(session, &request.compute_cluster_urn, &request.name).await
 }
 
 pub(super) async fn delete(
@@ -70,8 +69,10 @@ pub(super) async fn delete(
     let cluster = cluster(session, &request.compute_cluster_urn).await?;
     // Without DRS, rules can be neither deleted nor in force.
     if let Some(rule) = find(&cluster, &request.name)?.filter(|_| check_drs_enabled(&cluster).is_ok()) {
+        let check = session.check(request.owner.as_ref());
+        let permit = check.rule(&request.compute_cluster_urn, &rule.machine_urns, &[]).await?;
         let body = json!({"operationType": DELETE, "ruleIndex": rule.index});
-        match change(session, &request.compute_cluster_urn, body).await {
+        match change(&permit, body).await {
             Err(error) if !codes::is(&error, done::RULE_GONE) => return Err(error),
             _ => {}
         }
@@ -80,10 +81,9 @@ pub(super) async fn delete(
 }
 
 /// Sends only this rule, which leaves all other settings of the compute cluster unchanged.
-async fn change(session: &Session, cluster_urn: &str, rule: Value) -> Result<(), MachineError> {
-    let path = path_of(cluster_urn)?;
+async fn change(permit: &Permit<'_, Rule>, rule: Value) -> Result<(), MachineError> {
     let body = json!({"drsSetting": {"drsRules": [rule]}});
-    let sent = session.vrm.send::<Value>(Method::PUT, &path, &[], Some(&body));
+    let sent = permit.send::<Value>(Method::PUT, &permit.object().path, &[], Some(&body));
     fault::around("vrm-change-rule", sent).await.map(drop)
 }
 

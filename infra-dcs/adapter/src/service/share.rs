@@ -10,7 +10,11 @@ use std::{
 use dcs_proto::{MachineError, error::Reason, v1::MediaShare};
 use rustix::fs::Access;
 
-use crate::{fault, session::Session};
+use crate::{
+    fault,
+    session::Session,
+    vrm::ownership::{Medium, Permit},
+};
 
 /// Timeout for writing or deleting a file. The server of the share may not respond.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -18,6 +22,11 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Returns VRM's name for the protocol of a medium on a share, or `None` if the path is not on a share.
 pub(super) fn protocol(path: &str) -> Option<&'static str> {
     if path.starts_with("//") { Some("cifs") } else { path.contains(":/").then_some("nfs") }
+}
+
+/// Returns the path by which hosts read a file.
+pub(super) fn path(share: &MediaShare, name: &str) -> String {
+    format!("{}/{name}", share.address)
 }
 
 /// Checks that the adapter can write to the share.
@@ -34,9 +43,10 @@ fn check_directory(directory: &Path) -> Result<(), MachineError> {
 pub(super) async fn put(
     session: &Session,
     share: &MediaShare,
-    name: &str,
+    medium: &Permit<'_, Medium>,
     image: Vec<u8>,
 ) -> Result<String, MachineError> {
+    let name = &medium.object().name;
     let (directory, file) = (session.media_directory.clone(), session.media_directory.join(name));
     let written = run(move || {
         check_directory(&directory)?;
@@ -49,13 +59,12 @@ pub(super) async fn put(
         written.map_err(|error| failure(&file, &error))
     });
     fault::around("vrm-upload", written).await?;
-    Ok(format!("{}/{name}", share.address))
+    Ok(path(share, name))
 }
 
 /// Deletes a file if it exists.
-pub(super) async fn delete(session: &Session, path: &str) -> Result<(), MachineError> {
-    let name = path.rsplit('/').next().unwrap_or_default();
-    let file = session.media_directory.join(name);
+pub(super) async fn delete(session: &Session, medium: &Permit<'_, Medium>) -> Result<(), MachineError> {
+    let file = session.media_directory.join(&medium.object().name);
     let deleted = run(move || {
         // Without a share, the directory can be a read-only volume, which also refuses to delete missing files.
         let exists = |file: &PathBuf| !matches!(file.try_exists(), Ok(false));

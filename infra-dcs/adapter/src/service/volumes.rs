@@ -20,25 +20,22 @@ use super::{
 use crate::{
     fault,
     session::Session,
-    vrm::{codes, codes::done, path_of, wire},
+    vrm::{codes, codes::done, marks, ownership::Permit, path_of, wire},
 };
-
-/// Custom property that holds the owning resource of a volume.
-const MARK: &str = "capi-dcs";
-/// Custom property that holds the UID of the management cluster.
-const MANAGEMENT: &str = "capi-dcs-management";
-/// Custom property that holds the workload cluster whose data the volume has.
-const CLUSTER: &str = "capi-dcs-cluster";
 
 pub(super) async fn create(session: &Session, request: CreateVolumeRequest) -> Result<Task, MachineError> {
     if request.name.is_empty() || request.size_gib == 0 {
         return Err(MachineError::new(Reason::Invalid, "name and size_gib: must be set"));
     }
     let owner = request.owner.clone().unwrap_or_default();
+    let check = session.check(Some(&owner));
     // VRM allows duplicate names. Only this lookup prevents a repeated call from creating a second volume.
     match find_by_name(session, &request.name).await?.as_slice() {
         [] => {}
-        [one] => return check_reusable(one, &owner).map(|()| tasks::done(&one.urn)),
+        [one] => {
+            check.usable(one)?;
+            return check_reusable(one, &owner).map(|()| tasks::done(&one.urn));
+        }
         several => {
             let urns: Vec<_> = several.iter().map(|volume| volume.urn.as_str()).collect();
             let message = format!("volume {} is ambiguous: {} have this name", request.name, urns.join(" and "));
@@ -52,7 +49,7 @@ pub(super) async fn create(session: &Session, request: CreateVolumeRequest) -> R
         "type": "normal",
         "indepDisk": true,
         "persistentDisk": true,
-        "customProperties": marks(&owner),
+        "customProperties": marks::properties(&owner),
     });
     let path = format!("{}/volumes", session.site_path);
     let provisioning = match (request.provisioning(), request.thin) {
@@ -66,39 +63,27 @@ pub(super) async fn create(session: &Session, request: CreateVolumeRequest) -> R
         options.provision(provisioning, targets.first().map(|target| &target.store), &mut body);
         body
     };
-    let started = disk_options::send(session, "vrm-create-volume", &path, &targets, body).await?;
+    let started = disk_options::send(session, &check.creation(), "vrm-create-volume", &path, &targets, body).await?;
     let task = tasks::started(session, &started, "");
     session.datastore_ranking.record_creation(&task.id, disk_options::urns(&targets));
     Ok(task)
 }
 
-/// Checks whether an existing volume with the requested name can be used instead of creating one.
+/// Checks whether an existing volume of the same resource can be used instead of creating one.
 fn check_reusable(volume: &wire::Volume, owner: &Owner) -> Result<(), MachineError> {
     let conflict = |problem: String| {
         let message = format!("volume {} exists as {} and {problem}", volume.name, volume.urn);
         Err(MachineError::new(Reason::Conflict, message))
     };
-    match mark_of(volume) {
-        Some(other) if other.resource != owner.resource || other.management_cluster != owner.management_cluster => {
-            conflict(format!("belongs to {}", other.resource))
+    match marks::of_volume(volume) {
+        Some(other) if other.management_cluster != owner.management_cluster => {
+            conflict(format!("belongs to {} in management cluster {}", other.resource, other.management_cluster))
         }
         _ if volume.indep_disk != Some(true) || volume.persistent_disk != Some(true) => {
             conflict("is not independent and persistent".to_owned())
         }
         _ => Ok(()),
     }
-}
-
-fn marks(owner: &Owner) -> Value {
-    json!({MARK: owner.resource, MANAGEMENT: owner.management_cluster, CLUSTER: owner.cluster})
-}
-
-pub(crate) fn mark_of(volume: &wire::Volume) -> Option<Owner> {
-    let properties = volume.custom_properties.as_ref()?;
-    let text = |key: &str| properties.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let resource = text(MARK);
-    let (management_cluster, cluster) = (text(MANAGEMENT), text(CLUSTER));
-    (!resource.is_empty()).then(|| Owner { resource, management_cluster, cluster, ..Owner::default() })
 }
 
 /// Whether a disk of a VM is a volume that must survive the VM: it has the custom properties of this service, or a name
@@ -110,17 +95,12 @@ pub(super) async fn must_survive_vm(session: &Session, disk: &wire::Disk) -> Res
     }
     let Some(urn) = disk.volume_urn.as_deref().filter(|urn| !urn.is_empty()) else { return Ok(false) };
     let Some(volume) = read_volume(session, urn).await? else { return Ok(false) };
-    Ok(mark_of(&volume).is_some() || is_pool_name(&volume.name))
+    Ok(marks::of_volume(&volume).is_some() || is_pool_name(&volume.name))
 }
 
 /// Whether a name has the form `<pool>-<8 hexadecimal digits>`. The site appends four digits to names of VM disks.
 pub(crate) fn is_pool_name(name: &str) -> bool {
-    name.rsplit_once('-').is_some_and(|(_, digits)| is_short_hash(digits))
-}
-
-/// Whether a text consists of 8 hexadecimal digits.
-pub(crate) fn is_short_hash(text: &str) -> bool {
-    text.len() == 8 && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+    name.rsplit_once('-').is_some_and(|(_, digits)| marks::is_short_hash(digits))
 }
 
 async fn find_by_name(session: &Session, name: &str) -> Result<Vec<wire::Volume>, MachineError> {
@@ -199,7 +179,7 @@ fn bound(volume: &wire::Volume) -> Option<bool> {
 
 fn translate(volume: wire::Volume, bound: bool, machine_urns: Vec<String>) -> Volume {
     Volume {
-        owner: mark_of(&volume),
+        owner: marks::of_volume(&volume),
         usable: volume.status == "USE",
         urn: volume.urn,
         name: volume.name,
@@ -223,14 +203,9 @@ async fn attached_vms(session: &Session, urn: &str) -> Result<Vec<String>, Machi
 }
 
 pub(super) async fn adopt(session: &Session, request: AdoptVolumeRequest) -> Result<AdoptVolumeResponse, MachineError> {
-    let Some(volume) = read_volume(session, &request.urn).await? else {
-        return Err(MachineError::new(Reason::NotFound, format!("volume {} does not exist", request.urn)));
-    };
     let owner = request.owner.unwrap_or_default();
-    if let Some(other) = mark_of(&volume).filter(|other| other.resource != owner.resource) {
-        let message = format!("volume {} belongs to {} and is not adopted", volume.name, other.resource);
-        return Err(MachineError::new(Reason::Conflict, message));
-    }
+    let permit = session.check(Some(&owner)).volume(&request.urn).await?;
+    let volume = permit.object();
     let holders = attached_vms(session, &request.urn).await?;
     if !holders.is_empty() {
         let message = format!("volume {} is attached to {} and is not adopted", volume.name, holders.join(", "));
@@ -238,26 +213,28 @@ pub(super) async fn adopt(session: &Session, request: AdoptVolumeRequest) -> Res
     }
     let body = json!({"name": request.name, "indepDisk": true, "persistentDisk": true});
     let path = path_of(&request.urn)?;
-    let sent = session.vrm.send::<Value>(Method::PUT, &path, &[], Some(&body));
+    let sent = permit.send::<Value>(Method::PUT, &path, &[], Some(&body));
     fault::around("vrm-adopt-volume", sent).await?;
-    write_marks(session, &request.urn, &owner).await.map(|()| AdoptVolumeResponse {})
+    write_marks(session, &permit, &owner).await.map(|()| AdoptVolumeResponse {})
 }
 
 /// Writes the custom properties of a volume for the owner as it is now.
 pub(super) async fn mark_again(session: &Session, request: MarkVolumeRequest) -> Result<Task, MachineError> {
     let owner = request.owner.unwrap_or_default();
-    let marked = read_volume(session, &request.urn).await?.as_ref().and_then(mark_of);
-    if marked.is_none_or(|marked| marked.resource != owner.resource) {
-        let message = format!("volume {} does not belong to {}", request.urn, owner.resource);
-        return Err(MachineError::new(Reason::Conflict, message));
-    }
-    write_marks(session, &request.urn, &owner).await.map(|()| tasks::done(&request.urn))
+    let unmarked =
+        || MachineError::new(Reason::Conflict, format!("volume {} does not belong to {}", request.urn, owner.resource));
+    let permit = match session.check(Some(&owner)).volume(&request.urn).await {
+        Err(error) if error.reason == Reason::NotFound => return Err(unmarked()),
+        checked => checked?,
+    };
+    marks::of_volume(permit.object()).ok_or_else(unmarked)?;
+    write_marks(session, &permit, &owner).await.map(|()| tasks::done(&request.urn))
 }
 
-async fn write_marks(session: &Session, urn: &str, owner: &Owner) -> Result<(), MachineError> {
-    let body = json!({"volumes": [{"volumeUrn": urn, "customProperties": marks(owner)}]});
+async fn write_marks(session: &Session, volume: &Permit<'_, wire::Volume>, owner: &Owner) -> Result<(), MachineError> {
+    let body = json!({"volumes": [{"volumeUrn": volume.object().urn, "customProperties": marks::properties(owner)}]});
     let path = format!("{}/volumes/properties/custom", session.site_path);
-    let sent = session.vrm.send::<Value>(Method::POST, &path, &[], Some(&body));
+    let sent = volume.send::<Value>(Method::POST, &path, &[], Some(&body));
     match fault::around("vrm-mark-volume", sent).await {
         // Older releases do not support custom properties. There, volumes are matched by name, size and datastore.
         Err(error) if !matches!(error.reason, Reason::NotFound | Reason::Unsupported) => Err(error),
@@ -266,7 +243,8 @@ async fn write_marks(session: &Session, urn: &str, owner: &Owner) -> Result<(), 
 }
 
 pub(super) async fn attach(session: &Session, request: AttachVolumeRequest) -> Result<Task, MachineError> {
-    let path = format!("{}/action/attachvol", path_of(&request.machine_urn)?);
+    let vm = session.check(request.owner.as_ref()).attachment(&request.machine_urn, &request.volume_urn).await?;
+    let path = format!("{}/action/attachvol", vm.object().path);
     let body = |options: DiskOptions| {
         let mut body = json!({"volUrn": request.volume_urn, "sequenceNum": request.sequence});
         if let Some(bus) = Some(request.bus.as_str()).filter(|bus| !bus.is_empty()).or(options.bus()) {
@@ -274,7 +252,7 @@ pub(super) async fn attach(session: &Session, request: AttachVolumeRequest) -> R
         }
         body
     };
-    match disk_options::send(session, "vrm-attach-volume", &path, &[], body).await {
+    match disk_options::send(session, &vm, "vrm-attach-volume", &path, &[], body).await {
         Ok(started) => Ok(tasks::started(session, &started, &request.machine_urn)),
         // "Already attached" is a success only if the volume is attached to this VM.
         Err(error) if codes::is(&error, done::ATTACHED) => {
@@ -286,21 +264,22 @@ pub(super) async fn attach(session: &Session, request: AttachVolumeRequest) -> R
 }
 
 pub(super) async fn detach(session: &Session, request: DetachVolumeRequest) -> Result<Task, MachineError> {
-    let path = format!("{}/action/detachvol", path_of(&request.machine_urn)?);
+    let vm = session.check(request.owner.as_ref()).detachment(&request.machine_urn, &request.volume_urn).await?;
     let body = json!({"volUrn": request.volume_urn, "isFormat": false});
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::POST, &path, &[], Some(&body));
+    let sent = vm.act("detachvol", Some(&body));
     accept(session, fault::around("vrm-detach-volume", sent).await, done::DETACHED, &request.machine_urn)
 }
 
 pub(super) async fn delete(session: &Session, request: DeleteVolumeRequest) -> Result<Task, MachineError> {
-    let Some(volume) = read_volume(session, &request.urn).await? else { return Ok(tasks::done(&request.urn)) };
+    let owner = request.owner.unwrap_or_default();
+    let permit = match session.check(Some(&owner)).volume(&request.urn).await {
+        Err(error) if error.reason == Reason::NotFound => return Ok(tasks::done(&request.urn)),
+        checked => checked?,
+    };
+    let volume = permit.object();
     let conflict = |problem: String| Err(MachineError::new(Reason::Conflict, format!("{problem}; it is not deleted")));
     if volume.name != request.name {
         return conflict(format!("the name of {} is {}, not {}", request.urn, volume.name, request.name));
-    }
-    let owner = request.owner.unwrap_or_default();
-    if let Some(other) = mark_of(&volume).filter(|other| other.resource != owner.resource) {
-        return conflict(format!("volume {} belongs to {}", volume.name, other.resource));
     }
     // This is the last check before data is lost.
     let holders = attached_vms(session, &request.urn).await?;
@@ -308,7 +287,7 @@ pub(super) async fn delete(session: &Session, request: DeleteVolumeRequest) -> R
         return conflict(format!("volume {} is attached to {}", volume.name, holders.join(", ")));
     }
     let path = path_of(&request.urn)?;
-    let sent = session.vrm.send::<wire::TaskResponse>(Method::DELETE, &path, &[("isFormat", "0")], None);
+    let sent = permit.send::<wire::TaskResponse>(Method::DELETE, &path, &[("isFormat", "0")], None);
     accept(session, fault::around("vrm-delete-volume", sent).await, done::VOLUME_GONE, &request.urn)
 }
 
@@ -329,14 +308,10 @@ mod tests {
         let mine = owner("ns/pool/10.0.0.7/0", "mc");
         let made = |owner: &Owner, independent: bool| {
             volume(json!({"urn": "v", "name": "n", "indepDisk": independent, "persistentDisk": true,
-                "customProperties": marks(owner)}))
+                "customProperties": marks::properties(owner)}))
         };
         assert!(check_reusable(&made(&mine, true), &mine).is_ok());
-        for (other, independent) in [
-            (owner("other/pool/10.0.0.7/0", "mc"), true),
-            (owner("ns/pool/10.0.0.7/0", "mc2"), true),
-            (mine.clone(), false),
-        ] {
+        for (other, independent) in [(owner("ns/pool/10.0.0.7/0", "mc2"), true), (mine.clone(), false)] {
             assert_eq!(check_reusable(&made(&other, independent), &mine).unwrap_err().reason, Reason::Conflict);
         }
         let unmarked = volume(json!({"urn": "v", "name": "n", "indepDisk": true, "persistentDisk": true}));

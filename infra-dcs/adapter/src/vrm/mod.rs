@@ -3,6 +3,8 @@
 pub mod codes;
 mod http;
 mod login;
+pub mod marks;
+pub mod ownership;
 mod rate_limiter;
 mod read;
 mod trust;
@@ -119,8 +121,8 @@ impl Vrm {
         self.login.state()
     }
 
-    /// Sends a request that changes the site.
-    pub async fn send<T: DeserializeOwned>(
+    /// Sends a request that changes the site. Other modules need an [`ownership::Permit`] for that.
+    async fn send<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,

@@ -56,7 +56,7 @@ async fn create(service: &Service, session: &str) -> Result<v1::Task, MachineErr
         owner: Some(owner()),
         name: "node-1".into(),
         template_urn: "urn:sites:S:vms:i-T".into(),
-        boot_media_path: "8@node-1.iso".into(),
+        boot_media_path: "8@ns_node-1.iso".into(),
         disks: vec![v1::DiskSpec {
             sequence: 1,
             datastore_urn: "urn:sites:S:datastores:8".into(),
@@ -160,7 +160,7 @@ async fn reports_conflict_with_vm_of_another_owner() {
     assert_eq!(create(&service, &session).await.unwrap().state(), TaskState::Running);
     let clone = stub.calls(|call| call.is("POST", "/action/clone")).remove(0).body;
     assert_eq!((&clone["autoBoot"], &clone["description"]), (&json!(false), &json!(MARK)));
-    assert_eq!((&clone["cdRomDevicePath"], &clone["cdRomAttachAtPowerOn"]), (&json!("8@node-1.iso"), &json!(true)));
+    assert_eq!((&clone["cdRomDevicePath"], &clone["cdRomAttachAtPowerOn"]), (&json!("8@ns_node-1.iso"), &json!(true)));
 }
 
 #[tokio::test]
@@ -254,25 +254,6 @@ async fn refuses_to_delete_vm_with_persistent_volume() {
 }
 
 #[tokio::test]
-async fn marks_only_the_vm_of_the_same_machine_again() {
-    let moved = v1::Owner { management_cluster: "next".into(), ..owner() };
-    for (resource, expected) in [("ns/m", None), ("ns/other", Some(Reason::Conflict))] {
-        let stub = Stub::start(|call| {
-            let is_marked = call.body["description"] == MARK.replace("=mc", "=next");
-            let written = (call.is("PUT", "/vms/i-1") && is_marked).then(|| Reply::task(1));
-            written.or_else(|| listed(call, &[vm(ATTEMPT, "node-1", MARK)]))
-        })
-        .await;
-        let (service, session) = at(&stub).await;
-        let owner = Some(v1::Owner { resource: resource.into(), ..moved.clone() });
-        let request = v1::MarkMachineRequest { session, urn: "urn:sites:S:vms:i-1".into(), owner, take_over: false };
-        let outcome = seen(service.mark_machine(Request::new(request)).await);
-        assert_eq!(outcome.err().map(|error| error.reason), expected);
-        assert_eq!(stub.count("PUT", "/vms/i-1"), usize::from(expected.is_none()));
-    }
-}
-
-#[tokio::test]
 async fn deletes_vm_on_block_storage_with_independent_disks() {
     for volume in [json!({"name": "node-1-0003", "customProperties": {}}), json!({"name": "node-1-0003"})] {
         let (outcome, deleted) = deletion(with_disk("node-1-0003"), volume).await;
@@ -351,35 +332,6 @@ async fn reports_missing_guest_tools_on_shutdown() {
     let error = stop(false).await.unwrap_err();
     assert!(error.reason == Reason::Conflict && error.is_about(GUEST_TOOLS), "{error:?}");
     assert!(stop(true).await.is_ok());
-}
-
-#[tokio::test]
-async fn refuses_to_change_vm_of_another_owner() {
-    for (description, expected) in [
-        ("capi-dcs other/m uid=u9 cluster=other/c management=mc attempt=x", Err(Reason::Conflict)),
-        ("capi-dcs ns/m uid=before-a-move cluster=ns/c management=mc attempt=x", Ok(())),
-        ("created by another provider", Ok(())),
-    ] {
-        let stub = Stub::start(move |call| {
-            let accepted = call.path.contains("/i-1/action/").then(|| Reply::task(1));
-            accepted.or_else(|| listed(call, &[vm(ATTEMPT, "node-1", description)]))
-        })
-        .await;
-        let (service, session) = at(&stub).await;
-        let (urn, session, owner) = (|| "urn:sites:S:vms:i-1".to_owned(), || session.clone(), || Some(owner()));
-        let on = v1::PowerOnRequest { session: session(), urn: urn(), owner: owner(), ..Default::default() };
-        let off = v1::PowerOffRequest { session: session(), urn: urn(), owner: owner(), ..Default::default() };
-        let attach =
-            v1::AttachBootMediaRequest { session: session(), machine_urn: urn(), owner: owner(), ..Default::default() };
-        for outcome in [
-            seen(service.power_on(Request::new(on)).await),
-            seen(service.power_off(Request::new(off)).await),
-            seen(service.attach_boot_media(Request::new(attach)).await),
-        ] {
-            assert_eq!(outcome.map(drop).map_err(|error| error.reason), expected, "{description}");
-        }
-        assert_eq!(stub.calls(|call| call.path.contains("/action/")).len(), if expected.is_ok() { 3 } else { 0 });
-    }
 }
 
 /// VRM may report the drive of a stopped VM as empty while a medium is attached at the next power-on.

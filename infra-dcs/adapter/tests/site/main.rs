@@ -8,6 +8,7 @@ mod media;
 mod metrics;
 mod names;
 mod orphans;
+mod ownership;
 mod process;
 mod refusals;
 mod rules;

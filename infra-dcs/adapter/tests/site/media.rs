@@ -47,7 +47,7 @@ async fn site(
                 *uploads += 1;
                 let (reply, size) = host(call, *uploads);
                 if let Some(size) = size {
-                    *files.lock() = vec![json!({"id": 5, "name": "node-1.iso", "size": size})];
+                    *files.lock() = vec![json!({"id": 5, "name": "ns_node-1.iso", "size": size})];
                 }
                 return Some(reply);
             }
@@ -72,7 +72,7 @@ async fn uploads_medium_once() {
     let (service, session) = at(&stub).await;
     for _ in 0..2 {
         let media = put(&service, &session).await.unwrap();
-        assert_eq!(media.path, "8@node-1.iso");
+        assert_eq!(media.path, "8@ns_node-1.iso");
     }
     let uploads = stub.calls(|call| call.is("PUT", "/fileupload/1"));
     assert_eq!(uploads.len(), 1, "an existing file is not uploaded again");
@@ -254,7 +254,7 @@ async fn uploads_without_file_list() {
     .await;
     let (service, session) = at(&stub).await;
     let media = put(&service, &session).await.unwrap();
-    assert_eq!((media.path.as_str(), stub.count("POST", "/fileupload/1")), ("8@node-1.iso", 1));
+    assert_eq!((media.path.as_str(), stub.count("POST", "/fileupload/1")), ("8@ns_node-1.iso", 1));
     let request = v1::DeleteBootMediaRequest {
         session,
         path: media.path,

@@ -82,7 +82,14 @@ fn site(call: &Call) -> Option<Reply> {
         }
         "file" if call.path.contains("/8/") => Reply::html(404),
         "file" => {
-            let names = ["c1-a-0011aabb.iso", "lost-0011aabb.iso", "other-55aabbcc.iso", "debian-20260401.iso"];
+            let names = [
+                "c1-a-0011aabb.iso",
+                "lost-0011aabb.iso",
+                "other-55aabbcc.iso",
+                "debian-20260401.iso",
+                "team_c1-a-0011aabb.iso",
+                "copy_c1-a-0011aabb.iso",
+            ];
             call.page("files", &names.map(|name| json!({"fileName": name})))
         }
         _ => return None,
@@ -101,6 +108,7 @@ async fn reports_only_objects_without_owner() {
         "rule capi-team-c2-cp of compute cluster compute",
         "rule capi-team_lost of compute cluster compute",
         "boot medium lost-0011aabb.iso on datastore ssd",
+        "boot medium copy_c1-a-0011aabb.iso on datastore ssd",
     ];
     assert_eq!(found, expected);
     assert_eq!(report.findings[0].to_string(), "VM vm (urn:sites:S:vms:4): DCSMachine team/lost is not in the input");
@@ -126,7 +134,7 @@ async fn prints_json_while_the_input_remains_open() {
     drop(stdin);
     assert_eq!(output.status.code(), Some(1));
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(report["findings"].as_array().unwrap().len(), 5);
+    assert_eq!(report["findings"].as_array().unwrap().len(), 6);
     assert_eq!((&report["site"], &report["findings"][0]["kind"]), (&json!("S"), &json!("VM")));
     assert_eq!(report["notCompared"].as_array().unwrap().len(), 3);
 }

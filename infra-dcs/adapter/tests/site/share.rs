@@ -13,7 +13,7 @@ use tonic::Request;
 
 use super::{
     media::put,
-    open, opening, seen, sessions,
+    open, opening, owner, seen, sessions,
     stub::{Reply, Stub},
 };
 
@@ -31,12 +31,12 @@ async fn writes_attaches_and_deletes_medium() {
     for (address, expected) in [
         (
             "//nas/boot",
-            json!({"devicePath": "//nas/boot/node-1.iso", "protocol": "cifs", "attachAtPowerOn": true,
+            json!({"devicePath": "//nas/boot/ns_node-1.iso", "protocol": "cifs", "attachAtPowerOn": true,
                 "username": "hosts", "password": "share-password"}),
         ),
         (
             "nas:/export/boot",
-            json!({"devicePath": "nas:/export/boot/node-1.iso", "protocol": "nfs", "attachAtPowerOn": true}),
+            json!({"devicePath": "nas:/export/boot/ns_node-1.iso", "protocol": "nfs", "attachAtPowerOn": true}),
         ),
     ] {
         let stub = Stub::start(|call| call.is("POST", "/action/attachCdrom").then(|| Reply::task(7))).await;
@@ -44,7 +44,7 @@ async fn writes_attaches_and_deletes_medium() {
         fs::create_dir(mounted.path().join("media")).unwrap();
         let (service, session) = at(&stub, address, &mounted).await;
         let media = put(&service, &session).await.unwrap();
-        let file = mounted.path().join("media/node-1.iso");
+        let file = mounted.path().join("media/ns_node-1.iso");
         assert_eq!(fs::metadata(&file).unwrap().len(), media.size_bytes);
         let request = v1::AttachBootMediaRequest {
             session: session.clone(),
@@ -58,7 +58,12 @@ async fn writes_attaches_and_deletes_medium() {
         for path in [media.path.as_str(), "node-1.iso"] {
             fs::write(&file, "").unwrap();
             let path = path.to_owned();
-            let request = v1::DeleteBootMediaRequest { session: session.clone(), path, ..Default::default() };
+            let request = v1::DeleteBootMediaRequest {
+                session: session.clone(),
+                path,
+                owner: Some(owner()),
+                ..Default::default()
+            };
             seen(service.delete_boot_media(Request::new(request)).await).unwrap();
             assert_eq!(fs::read_dir(mounted.path().join("media")).unwrap().count(), 0);
         }
@@ -72,4 +77,15 @@ async fn reports_share_that_is_not_mounted() {
     let (service, session) = at(&stub, "//nas/boot", &tempfile::tempdir().unwrap()).await;
     let error = put(&service, &session).await.unwrap_err();
     assert!(error.reason == Reason::Unsupported && error.message.contains("mediaShare must be mounted"), "{error:?}");
+}
+
+#[tokio::test]
+async fn sends_password_of_share_to_no_other_server() {
+    let stub = Stub::start(|call| call.is("POST", "/action/attachCdrom").then(|| Reply::task(7))).await;
+    let (service, session) = at(&stub, "//nas/boot", &tempfile::tempdir().unwrap()).await;
+    let (machine_urn, path) = ("urn:sites:S:vms:i-1".into(), "//other/boot/ns_node-1.iso".into());
+    let request = v1::AttachBootMediaRequest { session, machine_urn, path, ..Default::default() };
+    seen(service.attach_boot_media(Request::new(request)).await).unwrap();
+    let sent = &stub.calls(|call| call.is("POST", "/action/attachCdrom"))[0].body;
+    assert!(!sent.to_string().contains("share-password"), "{sent}");
 }
