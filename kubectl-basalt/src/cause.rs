@@ -4,6 +4,8 @@
 //! for a machine: boot data, VM, Node. The first condition that is not as desired is the cause; what depends on it is
 //! listed as a consequence.
 
+mod version;
+
 use std::collections::BTreeSet;
 
 use cluster_api::labels::SKIP_REMEDIATION;
@@ -396,7 +398,9 @@ impl Explainer<'_> {
         let is_deleting = deleted(machine.object).is_some();
         let objects = [machine.config.filter(|_| !is_deleting), machine.infrastructure, Some(machine.object)];
         let mut objects = objects.into_iter().flatten();
-        let mut first = objects.find_map(|object| most_relevant(self.check(object, last_change(object))))?;
+        let first = objects.find_map(|object| most_relevant(self.check(object, last_change(object))));
+        let mut first = first.or_else(|| self.other_version(machine))?;
+        version::name_settings(&mut first, machine);
         first.machines.insert(machine.object.name_any());
         Some(first)
     }

@@ -39,6 +39,12 @@ impl Version {
     }
 }
 
+/// Returns whether two texts are versions with different numbers. Their vendor suffixes do not count.
+pub fn is_other_release(one: &str, other: &str) -> bool {
+    let numbers = |text: &str| text.parse().ok().map(|version: Version| version.numbers());
+    numbers(one).zip(numbers(other)).is_some_and(|(one, other)| one != other)
+}
+
 impl FromStr for Version {
     type Err = InvalidVersion;
 

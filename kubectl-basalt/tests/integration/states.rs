@@ -372,3 +372,24 @@ fn omits_repetitions_and_consequences_of_what_stops_the_control_plane() {
     stopped.now += SignedDuration::from_hours(1);
     assert_eq!(blocking_conditions(&stopped), ["Rotating"]);
 }
+
+#[test]
+fn names_the_vm_template_of_a_node_with_another_version() {
+    let done = changed("done", "Cluster/demo", |_| {});
+    let worker = done.objects.keys().find_map(|name| name.strip_prefix("Machine/").filter(|it| it.contains("-md-")));
+    for (name, kubelet) in [("demo-kcp-84l6s", "v1.36.3"), (worker.unwrap(), "v1.36.3"), (worker.unwrap(), "v1.36.4+a")]
+    {
+        let mut state = changed("done", &format!("Machine/{name}"), |machine| {
+            machine["spec"]["version"] = json!("v1.36.4");
+            machine["status"]["nodeInfo"] = json!({"kubeletVersion": kubelet});
+            if name.contains("-kcp-") {
+                set_condition(machine, condition("UpToDate", "False", "Updating", "* Node has kubelet v1.36.3"));
+            }
+        });
+        state.objects.get_mut(&format!("DCSMachine/{name}")).unwrap()["spec"]["vmTemplateName"] = json!("node-old");
+        state.now += SignedDuration::from_mins(10);
+        let text = text::why(&state.explain(None).unwrap(), state.now).unwrap();
+        let parts = ["BLOCKED", name, "kubelet v1.36.3", "spec.version is v1.36.4, and vmTemplateName is node-old"];
+        assert_eq!(parts.map(|part| text.contains(part)), [kubelet == "v1.36.3"; 4], "{text}");
+    }
+}
