@@ -22,6 +22,7 @@ use rustls::crypto::aws_lc_rs;
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
 mod audit;
+pub mod compare;
 mod control;
 mod engine;
 pub mod fabric;

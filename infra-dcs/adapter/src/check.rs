@@ -3,6 +3,7 @@
 
 mod certificates;
 pub mod create;
+pub mod record;
 
 use std::{fmt, fs, path::PathBuf, sync::Arc};
 
@@ -16,6 +17,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use self::record::{Record, Recording};
 use crate::{
     inventory,
     output::{Output, print},
@@ -47,6 +49,10 @@ pub struct Options {
     /// Save what --create found in this file. The adapter reads it from the key `profile` of the Secret
     #[arg(long, value_name = "FILE", requires = "create")]
     save_profile: Option<PathBuf>,
+    /// Save the requests and responses of --create in this directory, without secrets, and with names and addresses
+    /// replaced. `basalt-dcs-simulator compare` reads them
+    #[arg(long, value_name = "DIR", requires = "create")]
+    record: Option<PathBuf>,
     /// Format of the output
     #[arg(short, long, value_enum, default_value = "text")]
     output: Output,
@@ -133,6 +139,13 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
     let service = Service::new(sessions);
     // The trial replaces the profile, also an invalid one.
     let request = if options.create { OpenSessionRequest { profile: String::new(), ..request } } else { request };
+    let mut recording = None;
+    if let Some(directory) = &options.record {
+        // A directory that cannot be written must show before the VM is created.
+        Record::default().save(directory)?;
+        recording =
+            Some((directory, Recording::start(&service.sessions, &request).map_err(|error| error.to_string())?));
+    }
     let found = findings(&service.sessions, request.clone(), options.upload_port).await;
     let is_usable = found.len() > 1;
     let needs_bundle = service.sessions.skips_verification(&request)
@@ -148,6 +161,14 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
     }
     if let Some(profile) = &profile {
         report(Finding::new(Severity::Ok, "profile", profile));
+    }
+    if let Some((directory, recording)) = recording {
+        let record = recording.finish();
+        let saved = format!("{} calls are in {}", record.exchanges.len(), Record::file(directory).display());
+        report(match record.save(directory) {
+            Ok(()) => Finding::new(Severity::Ok, "record", saved),
+            Err(error) => Finding::new(Severity::Problem, "record", error),
+        });
     }
     if !is_text {
         print(&json!({"findings": all, "profile": profile, "caBundle": bundle}));

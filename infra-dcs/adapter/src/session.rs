@@ -187,7 +187,8 @@ impl Sessions {
         ranking
     }
 
-    fn client(&self, request: &OpenSessionRequest) -> Result<Arc<Vrm>, MachineError> {
+    /// Returns the client that the sessions of a request's account share.
+    pub(crate) fn client(&self, request: &OpenSessionRequest) -> Result<Arc<Vrm>, MachineError> {
         let user_type = if request.user_type() == UserType::Domain { UserType::Domain } else { UserType::Interconnect };
         let trust = Trust {
             ca_bundle: request.ca_bundle.clone(),

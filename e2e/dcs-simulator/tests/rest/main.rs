@@ -10,4 +10,5 @@ mod faults;
 mod import;
 mod inventory;
 mod page;
+mod record;
 mod state;

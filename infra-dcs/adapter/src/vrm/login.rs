@@ -13,7 +13,7 @@ use secrecy::{ExposeSecret, SecretString};
 use tokio::{sync::Mutex, time::Instant};
 use url::Url;
 
-use super::{Effect, codes, http};
+use super::{Effect, Recorder, codes, http};
 use crate::{fault, metrics::SiteMetrics};
 
 /// Path of the login request.
@@ -46,6 +46,7 @@ pub struct Login {
     account: Account,
     key: EncodedPassword,
     state: Mutex<State>,
+    recorder: Recorder,
 }
 
 /// Password in the form that the login request sends.
@@ -143,9 +144,9 @@ impl LoginBackoff {
 }
 
 impl Login {
-    pub(super) fn new(account: Account) -> Result<Self, MachineError> {
+    pub(super) fn new(account: Account, recorder: Recorder) -> Result<Self, MachineError> {
         let key = EncodedPassword::from_account(&account)?;
-        Ok(Self { account, key, state: Mutex::default() })
+        Ok(Self { account, key, state: Mutex::default(), recorder })
     }
 
     /// Returns a valid token. Concurrent callers wait for the same login request.
@@ -255,17 +256,15 @@ impl Login {
 
     async fn log_in(&self, http: &Client, base: &Url, version: &str) -> Result<Token, MachineError> {
         let kind = if self.account.user_type == UserType::Domain { "1" } else { "2" };
-        let answer = http::request(http, Method::POST, base, SESSION, Some(version))?
+        let request = http::request(http, Method::POST, base, SESSION, Some(version))?
             .header("X-Auth-User", &self.account.user)
             .header("X-Auth-Key", self.key.value.expose_secret())
             .header("X-Auth-UserType", kind)
             // Send both spellings: each release supports only one of them.
             .header("X-ENCRYPT-ALGORITHM", self.key.form)
             .header("X-ENCRIPT-ALGORITHM", self.key.form)
-            .header("Content-Type", "application/json;charset=UTF-8")
-            .send()
-            .await
-            .map_err(|error| http::unreachable("the site", &error))?;
+            .header("Content-Type", "application/json;charset=UTF-8");
+        let answer = self.recorder.send(request).await.map_err(|error| http::unreachable("the site", &error))?;
         let token = answer.headers().get("X-Auth-Token").and_then(|value| value.to_str().ok()).map(SecretString::from);
         let body = match http::read(answer, Effect::Write).await {
             Ok(body) => body,

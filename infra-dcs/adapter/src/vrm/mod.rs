@@ -7,6 +7,7 @@ pub mod marks;
 pub mod ownership;
 mod rate_limiter;
 mod read;
+mod recorder;
 mod trust;
 mod upload;
 pub mod wire;
@@ -33,6 +34,7 @@ pub use login::{Account, Grant, Login};
 pub use rate_limiter::Rate;
 use rate_limiter::RateLimiter;
 use read::CachedResponse;
+pub use recorder::{Exchange, Recorded, Recorder, UPLOAD};
 pub use trust::{Trust, certificates};
 
 /// API version of the first request. If the site does not support it, the client switches to another.
@@ -56,6 +58,7 @@ pub struct Vrm {
     http: reqwest::Client,
     base: Url,
     login: Login,
+    recorder: Recorder,
     version: Mutex<String>,
     calls: Semaphore,
     rate_limiter: Mutex<RateLimiter>,
@@ -78,12 +81,14 @@ impl Vrm {
             return Err(MachineError::new(Reason::Invalid, "endpoint: must begin with http:// or https://"));
         }
         let http = http::client(trust)?;
-        let login = Login::new(account)?;
+        let recorder = Recorder::default();
+        let login = Login::new(account, recorder.clone())?;
         Ok(Arc::new(Self {
             http,
             metrics: metrics.site(&base),
             base,
             login,
+            recorder,
             version: Mutex::new(VERSION.to_owned()),
             calls: Semaphore::new(MAX_CONCURRENT),
             rate_limiter: Mutex::new(RateLimiter::new(rate, Instant::now())),
@@ -109,6 +114,11 @@ impl Vrm {
     /// Returns the limit for calls to the site.
     pub fn rate(&self) -> Rate {
         self.rate_limiter.lock().rate()
+    }
+
+    /// Returns the recorder through which all requests are sent.
+    pub fn recorder(&self) -> &Recorder {
+        &self.recorder
     }
 
     /// Metrics of the site.
@@ -151,7 +161,8 @@ impl Vrm {
 
     /// Requests the versions of the API, which needs no login.
     async fn versions(&self) -> Option<reqwest::Response> {
-        http::request(&self.http, Method::GET, &self.base, "/service/versions", None).ok()?.send().await.ok()
+        let request = http::request(&self.http, Method::GET, &self.base, "/service/versions", None).ok()?;
+        self.recorder.send(request).await.ok()
     }
 
     async fn call(
@@ -253,7 +264,7 @@ impl Vrm {
             }
             let sent = Instant::now();
             let answer = async {
-                match request.send().await {
+                match self.recorder.send(request).await {
                     Ok(answer) => http::read(answer, effect).await.map_err(|error| mark_outcome_unknown(error, effect)),
                     Err(error) => Err(from_lost_request(&error, effect)),
                 }

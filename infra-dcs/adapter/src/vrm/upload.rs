@@ -31,7 +31,7 @@ impl Vrm {
                 request = request.header("X-Auth-Token", token);
             }
             let request = request.header("Content-Type", "application/octet-stream").body(content.clone());
-            let sent = request.send().await;
+            let sent = self.recorder.send(request).await;
             sent.map_err(|error| http::unreachable(&format!("host {host}"), &error).about(UPLOAD_HOST, &host))
         };
         let mut sent = send(Method::PUT).await?;
