@@ -596,6 +596,23 @@ DCSIpHostnamePool:
     Unsupported: *unsupported
     OutcomeUnknown: *outcome
 
+# Not a kind: the values of `status.heldUpBy.kind` of a DCSMachine. `why` replaces NAME.
+Site:
+  heldUpBy:
+    Host:
+      waits: site
+      cause: Host NAME has failed.
+      cure: Repair the host, or let DCS restart its VMs on others. Follow the runbook "Failed host or datastore".
+    ComputeCluster:
+      waits: site
+      cause: No host of compute cluster NAME can run VMs.
+      cure: Repair its hosts, or end their maintenance.
+    Datastore:
+      waits: site
+      cause: Datastore NAME cannot be used.
+      cure: Repair the datastore or its connection to the hosts. Do not delete the Machines whose disks it has.
+    Manager: *site-unreachable
+
 KubeadmConfig:
   DataSecretAvailable:
     Available: The boot data exists.

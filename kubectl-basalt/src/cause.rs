@@ -4,6 +4,7 @@
 //! for a machine: boot data, VM, Node. The first condition that is not as desired is the cause; what depends on it is
 //! listed as a consequence.
 
+mod site;
 mod version;
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use kube::{ResourceExt, core::DynamicObject};
 use serde::Serialize;
 
+pub use self::site::SitePart;
 use crate::{
     cluster::{ClusterView, Group, MachineView, last_change, pool_name},
     object::{Condition, ObjectReference, condition, conditions, created, deleted, is_true, kind, number},
@@ -86,6 +88,9 @@ const PLACEMENT: &[&str] = &["FailureDomainsReady", "ControlPlaneHAReady", "Work
 /// Annotation with what the provider has done for a `DCSMachine`, and has found at the site.
 const MACHINE_RECORD: &str = "infrastructure.cluster.x-k8s.io/dcs-record";
 
+/// State of a VM that the site has not found, before the provider believes or doubts that.
+const MISSING: &str = "is missing at the site";
+
 /// Time within which a provider reports the first condition of a new object.
 const FIRST_REPORT: SignedDuration = SignedDuration::from_mins(2);
 /// Time after which a state is reported that no other object explains.
@@ -105,7 +110,7 @@ pub enum State {
 /// Order of the causes of a cluster whose control plane reports why it cannot continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// A site that cannot be used, or a lost quorum.
+    /// A site that cannot be used, a part of it that has failed, or a lost quorum.
     Prerequisite,
     /// An entry of the registry with `first`.
     ControlPlane,
@@ -140,6 +145,9 @@ pub struct Finding {
     /// Time of the next attempt, if the provider has recorded it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_try: Option<Timestamp>,
+    /// The host, datastore or manager that is the cause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_up_by: Option<SitePart>,
     /// What cannot continue: groups of Machines that are not as desired.
     pub holds_up: Vec<String>,
     /// Names of the Machines that have the problem.
@@ -230,10 +238,16 @@ impl Explainer<'_> {
                 finding.rank = Rank::Prerequisite;
             }
         }
+        // Any other finding may rest on a wrong answer of the manager, and its cure may delete what still works.
+        if let Some(doubt) = self.doubted_manager(view) {
+            found.retain(|finding| !finding.is_about_placement());
+            return [found, vec![doubt]].concat();
+        }
+        let held_up = self.add_site_faults(view, &mut found);
+        let mut explained = held_up.clone();
         let is_deleting = deleted(view.object).is_some();
         let needed = view.infrastructure.iter().chain(&view.pools).filter(|_| !is_deleting);
         found.extend(needed.filter_map(|object| self.early_deletion(object)));
-        let mut explained = BTreeSet::new();
         for pool in &view.pools {
             let errors = self.disk_errors(pool);
             let waiting = view.machines().filter(|machine| !errors.is_empty() && waits_for_disks(machine, pool));
@@ -245,7 +259,8 @@ impl Explainer<'_> {
                 errors.into_iter().filter(is_cause).map(|error| Finding { machines: waiting.clone(), ..error }),
             );
         }
-        if let Some(restore) = self.restore(view).filter(|_| !is_deleting) {
+        if let Some(mut restore) = self.restore(view).filter(|_| !is_deleting) {
+            restore.retain(|finding| finding.machines.is_disjoint(&held_up));
             return [found, restore].concat();
         }
         if let Some(lost) = self.lost_quorum(view).filter(|_| !is_deleting) {
@@ -356,9 +371,7 @@ impl Explainer<'_> {
                 "VMNotFound" => "is deleted",
                 "VMNotRunning" => "does not run",
                 // The provider waits half a minute before it reports that, because a site that starts may not list a VM.
-                _ => {
-                    recorded_time(infrastructure, MACHINE_RECORD, "/missing_since").map(|_| "is missing at the site")?
-                }
+                _ => recorded_time(infrastructure, MACHINE_RECORD, "/missing_since").map(|_| MISSING)?,
             };
             Some((machine.object.name_any(), state))
         };
@@ -368,8 +381,13 @@ impl Explainer<'_> {
         }
         let states: Vec<_> = lost.iter().map(|(name, state)| format!("the VM of Machine {name} {state}")).collect();
         let message = format!("{} of {} members are lost: {}", lost.len(), members.len(), states.join(", "));
-        let cure = "Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER --repair`, or with \
-                    `--snapshot latest` if none is left. Do not delete Machines.";
+        let certain = lost.iter().filter(|(_, state)| *state != MISSING).count();
+        let cure = if certain * 2 < members.len() {
+            "Check in DCS whether the VMs exist. The provider is still checking that. Do not delete Machines."
+        } else {
+            "Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER --repair`, or with \
+             `--snapshot latest` if none is left. Do not delete Machines."
+        };
         Some(Finding {
             message,
             cause: "etcd has lost its quorum, because too few control plane VMs run.".to_owned(),
@@ -533,6 +551,7 @@ impl Finding {
             cause: String::new(),
             cure: None,
             next_try: None,
+            held_up_by: None,
             holds_up: Vec::new(),
             machines: BTreeSet::new(),
             state: State::Done,

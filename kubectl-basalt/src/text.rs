@@ -16,6 +16,8 @@ use crate::{
 
 /// Maximum number of lines of a message.
 const MESSAGE_LINES: usize = 12;
+/// Number of names of Machines in a line.
+const NAMES_PER_LINE: usize = 4;
 /// Number of Machines in the same state that a group lists.
 const LISTED: usize = 5;
 
@@ -91,6 +93,11 @@ fn write_details(text: &mut String, blocker: &Finding, now: Timestamp) -> fmt::R
     }
     if let Some(rest) = blocker.next_try.map(|time| time.duration_since(now)).filter(SignedDuration::is_positive) {
         writeln!(text, "  Next try   in {}", Age(rest))?;
+    }
+    if blocker.held_up_by.is_some() && !blocker.machines.is_empty() {
+        let names: Vec<_> = blocker.machines.iter().map(String::as_str).collect();
+        let lines: Vec<_> = names.chunks(NAMES_PER_LINE).map(|line| line.join(", ")).collect();
+        writeln!(text, "  Machines   {}", lines.join(",\n             "))?;
     }
     let held = if blocker.holds_up.is_empty() { "nothing".to_owned() } else { blocker.holds_up.join(", ") };
     writeln!(text, "  Holds up   {held}")

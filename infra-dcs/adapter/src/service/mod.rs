@@ -3,6 +3,7 @@
 pub(crate) mod datastores;
 mod disk_options;
 pub(crate) mod files;
+mod health;
 pub(crate) mod machines;
 mod media;
 pub(crate) mod placement;
@@ -81,6 +82,13 @@ impl MachineService for Service {
         request: Request<v1::ListComputeClustersRequest>,
     ) -> Result<Response<v1::ListComputeClustersResponse>, Status> {
         answer!(self, request, placement::compute_clusters)
+    }
+
+    async fn get_site_health(
+        &self,
+        request: Request<v1::GetSiteHealthRequest>,
+    ) -> Result<Response<v1::SiteHealth>, Status> {
+        answer!(self, request, health::get)
     }
 
     async fn create_machine(&self, request: Request<v1::CreateMachineRequest>) -> Result<Response<v1::Task>, Status> {

@@ -56,11 +56,13 @@ pub struct NamedObject {
 #[serde(rename_all = "camelCase", default)]
 #[allow(missing_docs)]
 pub struct Host {
+    pub urn: String,
     pub name: String,
     pub ip: String,
     pub status: String,
     pub is_maintaining: bool,
     pub cluster_urn: String,
+    pub cluster_name: String,
     pub cpu_total_cores: Value,
     #[serde(rename = "memQuantityMB")]
     pub mem_quantity_mb: Value,

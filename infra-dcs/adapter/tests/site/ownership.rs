@@ -22,6 +22,7 @@ const OPEN: &[&str] = &[
     "GetSite",
     "ResolvePlacement",
     "ListComputeClusters",
+    "GetSiteHealth",
     "GetMachine",
     "FindMachines",
     "FindVolumes",

@@ -496,6 +496,29 @@ spec:
                   type: object
                 description: failureDomains is reserved and always empty. See `failureDomain`.
                 type: object
+              heldUpBy:
+                description: |-
+                  heldUpBy is the part of the site whose failure keeps the machine from working, from being created or from being
+                  deleted. It is empty if there is none. The site is only asked while the machine has a problem.
+                properties:
+                  kind:
+                    description: kind is the kind of the part.
+                    enum:
+                    - Host
+                    - ComputeCluster
+                    - Datastore
+                    - Manager
+                    type: string
+                  message:
+                    description: message describes the state of the part.
+                    type: string
+                  name:
+                    description: name is the name of the part in DCS. It is empty for the manager.
+                    type: string
+                required:
+                - kind
+                - message
+                type: object
               initialization:
                 description: >-
                   initialization reports whether the VM has been provisioned, as Cluster API's

@@ -320,6 +320,10 @@ pub struct DCSMachineStatus {
     /// failureDomains is reserved and always empty. See `failureDomain`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_domains: Option<BTreeMap<String, FailureDomain>>,
+    /// heldUpBy is the part of the site whose failure keeps the machine from working, from being created or from being
+    /// deleted. It is empty if there is none. The site is only asked while the machine has a problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_up_by: Option<HeldUpBy>,
     /// initialization reports whether the VM has been provisioned, as Cluster API's v1beta2 contract defines it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initialization: Option<Initialization>,
@@ -334,6 +338,31 @@ pub struct DCSMachineStatus {
     /// `conditions`. Cluster API's v1beta1 contract reads this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<bool>,
+}
+
+/// `HeldUpBy` names a part of the site that a machine needs and cannot use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HeldUpBy {
+    /// kind is the kind of the part.
+    pub kind: SitePart,
+    /// message describes the state of the part.
+    pub message: String,
+    /// name is the name of the part in DCS. It is empty for the manager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+}
+
+/// `SitePart` is the kind of a part of a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum SitePart {
+    /// The host of the VM has failed.
+    Host,
+    /// No host of the compute cluster can start the VM.
+    ComputeCluster,
+    /// A datastore has failed, or takes no new disks.
+    Datastore,
+    /// The manager of the site does not answer.
+    Manager,
 }
 
 /// `AddressType` is the type of a node address, as Cluster API defines it.

@@ -174,6 +174,7 @@ pub fn to_placement(
         let first = found.unresolved.first();
         let reason = match first.map(|missing| (missing.effective_kind(), missing.reason())) {
             Some((_, v1::Reason::Ambiguous)) => "AmbiguousName",
+            Some((_, v1::Reason::Busy)) => "SiteBusy",
             Some((_, v1::Reason::Capacity)) => "InsufficientCapacity",
             Some((ObjectKind::Datastore | ObjectKind::DatastoreCluster, v1::Reason::Invalid)) => "DiskNotSupported",
             Some((ObjectKind::VmTemplate, v1::Reason::Unsupported)) => "VMTemplateWithoutCDROM",

@@ -50,6 +50,10 @@ pub struct State {
     /// URNs without a VM. Every other URN has a VM, each on a different host.
     pub missing: BTreeSet<String>,
     pub compute_clusters: Vec<v1::ComputeCluster>,
+    /// Hosts and datastores. Without them, the call is not implemented.
+    pub health: Option<v1::SiteHealth>,
+    /// Answer to all requests to resolve names. Without it, the call is not implemented.
+    pub placement: Option<v1::Placement>,
     /// Request for the last boot medium.
     pub medium: Option<v1::PutBootMediaRequest>,
     /// Volumes, with the VMs to which they are attached.
@@ -384,6 +388,22 @@ macro_rules! service {
                 Ok(Response::new(v1::ListComputeClustersResponse { compute_clusters }))
             }
 
+            async fn get_site_health(
+                &self,
+                request: Request<v1::GetSiteHealthRequest>,
+            ) -> Result<Response<v1::SiteHealth>, Status> {
+                let health = self.0.lock().health.clone().ok_or_else(|| Status::unimplemented("get_site_health"))?;
+                self.answer("GetSiteHealth", &request.get_ref().session, request.metadata(), health).await
+            }
+
+            async fn resolve_placement(
+                &self,
+                _: Request<v1::ResolvePlacementRequest>,
+            ) -> Result<Response<v1::Placement>, Status> {
+                let placement = self.0.lock().placement.clone();
+                placement.map(Response::new).ok_or_else(|| Status::unimplemented("resolve_placement"))
+            }
+
             async fn get_site(&self, request: Request<v1::GetSiteRequest>) -> Result<Response<v1::Site>, Status> {
                 self.known(&request.into_inner().session)?;
                 Ok(Response::new(v1::Site::default()))
@@ -411,7 +431,6 @@ macro_rules! service {
 }
 
 service! {
-    resolve_placement(ResolvePlacementRequest) -> Placement,
     reset_machine(ResetMachineRequest) -> Task,
     move_machine(MoveMachineRequest) -> Task,
     mark_machine(MarkMachineRequest) -> Task,

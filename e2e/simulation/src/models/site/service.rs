@@ -105,6 +105,11 @@ impl MachineService for Service {
         Ok(Response::new(v1::ListComputeClustersResponse { compute_clusters: vec![cluster] }))
     }
 
+    /// The model has no hosts and datastores of its own.
+    async fn get_site_health(&self, request: Request<v1::GetSiteHealthRequest>) -> Reply<v1::SiteHealth> {
+        reply(self.check(&request.into_inner().session).map(|()| v1::SiteHealth::default()))
+    }
+
     async fn create_machine(&self, request: Request<v1::CreateMachineRequest>) -> Reply<v1::Task> {
         let request = request.into_inner();
         self.check(&request.session)?;

@@ -8,6 +8,7 @@ mod addresses;
 mod console;
 mod decide;
 mod events;
+mod held_up;
 mod load_balancer;
 mod media;
 mod observe;
@@ -179,11 +180,12 @@ impl Reconciler for MachineReconciler {
             // The write triggers the next reconcile at once, which then reports the conditions.
             return Ok(outcome(requeue_after));
         }
-        let delay = self.report(&context, &conditions, waits).await?;
+        let diagnosis = self.diagnose(&context, &conditions).await?;
+        let delay = self.report(&context, &conditions, diagnosis.held_up_by, waits).await?;
         for report in events::from_conditions(&conditions) {
             self.emit_warning(&context, report.action, report.reason, report.note).await;
         }
-        Ok(outcome(requeue_after).requeue_within(delay))
+        Ok(outcome(requeue_after).requeue_within(delay).requeue_within(diagnosis.recheck_after))
     }
 }
 

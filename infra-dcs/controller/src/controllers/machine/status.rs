@@ -72,6 +72,7 @@ pub fn status(
         conditions: conditions(machine, record, &before.conditions, paused, reported, now),
         failure_domain: record.placement.as_ref().and_then(|placement| placement.failure_domain.clone()),
         failure_domains: None,
+        held_up_by: before.held_up_by.clone(),
         initialization: provisioned.then_some(Initialization { provisioned: Some(true) }),
         network_config: network,
         observed_generation: machine.metadata.generation,

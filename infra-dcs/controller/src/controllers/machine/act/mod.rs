@@ -258,9 +258,10 @@ impl MachineReconciler {
         &self,
         context: &MachineContext,
         reported: &[ConditionUpdate],
+        held_up_by: Option<api::machine::HeldUpBy>,
         waits: bool,
     ) -> Result<Option<Duration>, ReconcileError> {
-        let status = self.status(context, reported);
+        let status = DCSMachineStatus { held_up_by, ..self.status(context, reported) };
         let delay = self.status_delay.remaining(&context.key, status::is_progress(&context.machine, &status));
         let unwritten = self.caches.unwritten.since(&context.key).filter(|_| waits);
         let age = unwritten.map(|since| self.clock.now().duration_since(since).unsigned_abs());
