@@ -1,5 +1,7 @@
 //! `basalt-backup export`: unpacks the objects of clusters for a new management cluster.
 
+mod rehearsal;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, DirBuilder, OpenOptions},
@@ -23,6 +25,7 @@ use crate::{
 };
 
 #[derive(Args)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Options {
     /// Clusters to export, as NAMESPACE/NAME, or as NAME with --namespace. If the store has several clusters with a
     /// name, add /AUTHORITY as it is listed
@@ -44,6 +47,10 @@ pub struct Options {
     /// the control plane is lost too, and restore it afterwards
     #[arg(long)]
     control_plane_lost: bool,
+    /// Write the objects paused and without credentials, so that a temporary management cluster can create them while the
+    /// real one runs
+    #[arg(long)]
+    rehearsal: bool,
     /// Directory of the store, if it is not a bucket: `spec.folder` on the volume of the add-on
     #[arg(long, value_name = "DIR", required_unless_present = "s3_bucket", conflicts_with = "s3_bucket")]
     folder: Option<PathBuf>,
@@ -125,8 +132,15 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
         compare(&contents, options).await?;
         exported.push(contents);
     }
-    write(to, &for_move(exported, &key_file)).with_context(|| format!("cannot write to {}", to.display()))?;
-    println!("With the old management cluster off, run this in the new one, and then delete the directory:");
+    let mut files = for_move(exported, &key_file);
+    let next = if options.rehearsal {
+        files.values_mut().for_each(rehearsal::disarm);
+        "The objects are paused and have no credentials. Run this in a temporary management cluster"
+    } else {
+        "With the old management cluster off, run this in the new one"
+    };
+    write(to, &files).with_context(|| format!("cannot write to {}", to.display()))?;
+    println!("{next}, and then delete the directory:");
     println!("  clusterctl move --from-directory {}", to.display());
     Ok(())
 }
