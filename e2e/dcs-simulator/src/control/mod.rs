@@ -19,6 +19,7 @@ use serde::{
 use serde_json::{Value, json};
 
 mod guests;
+mod portal;
 
 use crate::{
     audit::Record,
@@ -55,6 +56,7 @@ pub fn router(engine: Arc<Engine>, load_balancers: Vec<(SocketAddr, Backends)>) 
         .route("/vms/{vm}/status", change(PUT, set_status))
         .route("/vms/{vm}/description", change(PUT, set_description))
         .merge(guests::routes())
+        .merge(portal::routes())
         .route("/volumes", read(|site| site.volumes.values().map(|volume| volume_view(site, volume)).collect()))
         .route("/volumes/{id}", change(DELETE, delete_volume))
         .route("/tasks", read(|site| site.tasks.values().map(|task| views::task(site, task)).collect()))

@@ -197,6 +197,7 @@ codes! {
     CD_ISO_MISSING = 10_800_110 "The ISO file does not exist.";
     NO_HOST_MEMORY = 10_800_126 "No host has enough memory.";
     NO_HOST = 10_800_128 "No host is available.";
+    MIGRATION_WITH_CD = 10_800_135 "The VM cannot be migrated while it has a CD.";
     HOST_START_FAILED = 10_800_104 "The host could not start the VM.";
     DELETE_NEEDS_STOPPED = 102_212_808 "Only stopped VMs can be deleted.";
 }

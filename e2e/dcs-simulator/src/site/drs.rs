@@ -1,10 +1,13 @@
-//! DRS rules of compute clusters, and migrations that enforce exclusion rules.
+//! DRS rules of compute clusters, and migrations of VMs, which obey them.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ComputeCluster, Entity, Result, Site, VmStatus, codes, tasks::Work};
+use super::{
+    ComputeCluster, Entity, Result, Site, VmStatus, codes,
+    tasks::{Accepted, Work},
+};
 
 const EXCLUSION: u8 = 2;
 const MAX_RULES: usize = 20;
@@ -145,6 +148,27 @@ impl Site {
         }
     }
 
+    /// Migrates a running VM to the best other host, as an administrator does before the maintenance of its host.
+    pub fn migrate(&mut self, now: u64, user: &str, id: u64) -> Result<Accepted> {
+        let vm = self.idle(id, "MigrateVM")?;
+        if vm.status != VmStatus::Running {
+            return Err(codes::VM_STATE.because(vm.status));
+        }
+        if vm.medium.is_some() {
+            return codes::MIGRATION_WITH_CD.refuse();
+        }
+        let host = self.place(id)?;
+        if vm.host == Some(host) {
+            return Err(codes::NO_HOST.because("the VM is on the best host; put that into maintenance"));
+        }
+        Ok(self.begin_migration(now, user, id, host))
+    }
+
+    fn begin_migration(&mut self, now: u64, user: &str, id: u64, host: u64) -> Accepted {
+        self.update_vm(id, |vm| vm.status = VmStatus::Migrating);
+        self.accept_vm(now, user, id, Work::Migrate { vm: id, host })
+    }
+
     /// Migrates one running VM that violates an exclusion rule. VMs with a medium in their drive and those that are
     /// bound to their host cannot be migrated.
     pub fn balance(&mut self, now: u64) {
@@ -159,8 +183,7 @@ impl Site {
             self.place(vm.id).ok().map(|host| (vm.id, host))
         });
         if let Some((id, host)) = violating {
-            self.update_vm(id, |vm| vm.status = VmStatus::Migrating);
-            self.accept_vm(now, "system", id, Work::Migrate { vm: id, host });
+            self.begin_migration(now, "system", id, host);
         }
     }
 }

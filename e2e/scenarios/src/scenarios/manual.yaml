@@ -56,4 +56,5 @@
 - page: docs/runbooks.md
   skip: >-
     The commands are for clusters with a failure, and most of them run on their machines. The scenarios in recovery/ run
-    those for a lost quorum, control plane and management cluster.
+    those for a lost quorum, control plane and management cluster. Those in outages/ run the commands for a
+    shutdown, a power cut and the maintenance of a host.

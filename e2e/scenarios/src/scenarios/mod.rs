@@ -16,6 +16,7 @@ mod machine_pool;
 mod manual;
 pub mod mirror;
 mod mistakes;
+mod outages;
 mod permissions;
 mod placement;
 pub mod pod_network;
@@ -133,6 +134,12 @@ enum Run {
     RecoveryObstacles,
     /// A new management cluster takes a cluster over from its backup.
     LostManagement,
+    /// A second management cluster rehearses that while the first one runs.
+    Rehearsal,
+    /// A cluster is shut down, loses power, and has a host in maintenance.
+    Outages,
+    /// A host, a datastore and the manager of the site fail.
+    SiteFaults,
     /// A snapshot is restored on a QEMU guest with the node image.
     RestoreOnNodeImage,
     /// A client writes while the control plane is replaced, behind the site's load balancer or a virtual address.
@@ -343,6 +350,21 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::LostManagement,
     },
     Scenario {
+        name: "runbooks: a shutdown, a power cut and the maintenance of a host replace no machine",
+        clusters: &[(51, 3, 2, BootFormat::Ignition)],
+        run: Run::Outages,
+    },
+    Scenario {
+        name: "runbooks: why names a failed host, datastore or manager once",
+        clusters: &[(52, 1, 2, BootFormat::Ignition)],
+        run: Run::SiteFaults,
+    },
+    Scenario {
+        name: "runbooks: the rehearsal of a lost management cluster changes nothing",
+        clusters: &[(53, 1, 1, BootFormat::Ignition)],
+        run: Run::Rehearsal,
+    },
+    Scenario {
         name: "a rotation is moved and aborted, and upstream's providers take over",
         clusters: &[(37, 1, 1, BootFormat::Ignition)],
         run: Run::AbortedRotation,
@@ -479,6 +501,7 @@ impl Scenario {
             Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum | Run::EtcdRotation => {
                 guests == Guests::Memory
             }
+            Run::Outages | Run::SiteFaults | Run::Rehearsal => guests == Guests::Memory,
             Run::AbortedRotation | Run::InPlace | Run::MachinePool => guests == Guests::Memory,
             Run::Rollout { .. } | Run::Rotation | Run::Year | Run::ExternalEtcd | Run::ExternalAuthority => {
                 guests == Guests::Sandbox
@@ -496,7 +519,7 @@ impl Scenario {
         match self.run {
             Run::Conformance if guests == Guests::Sandbox => &[Need::Backup],
             Run::Recovery | Run::LostManagement => &[Need::Backup, Need::Minio],
-            Run::RecoveryObstacles | Run::Rotation | Run::Year => &[Need::Backup],
+            Run::RecoveryObstacles | Run::Rotation | Run::Year | Run::Rehearsal => &[Need::Backup],
             Run::Manual => &[Need::Jq],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
@@ -520,6 +543,7 @@ impl Scenario {
     fn needs_soak(&self, guests: Guests) -> bool {
         let needs_nodes = matches!(self.run, Run::CloudInit | Run::Conformance | Run::DefaultTemplate);
         matches!(self.run, Run::SingleCrashes | Run::Released | Run::LostQuorum | Run::AbortedRotation)
+            || matches!(self.run, Run::Outages | Run::SiteFaults | Run::Rehearsal)
             || guests != Guests::Memory && !needs_nodes
     }
 
@@ -584,6 +608,9 @@ impl Scenario {
             Run::Recovery => recovery::with_crashes(environment, &shapes[0], progress).await?,
             Run::RecoveryObstacles => recovery::with_obstacles(environment, &shapes[0], progress).await?,
             Run::LostManagement => recovery::take_over(environment, &shapes[0], progress).await?,
+            Run::Rehearsal => recovery::rehearse(environment, &shapes[0], progress).await?,
+            Run::Outages => outages::follow_runbooks(environment, &shapes[0], progress).await?,
+            Run::SiteFaults => outages::name_faults(environment, &shapes[0], progress).await?,
             Run::RestoreOnNodeImage => recovery::on_node_image(environment, &shapes[0], progress).await?,
             Run::Rollout { is_internal } => rotation::rollout(environment, &shapes[0], is_internal, progress).await?,
             Run::EtcdRotation => rotation::of_etcd_authority(environment, &shapes[0], progress).await?,

@@ -2,6 +2,7 @@
 
 pub mod bench;
 mod obstacles;
+mod rehearsal;
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::progress::Progress;
 
-pub use self::obstacles::with_obstacles;
+pub use self::{obstacles::with_obstacles, rehearsal::rehearse};
 use super::{
     clusterctl, idle,
     mirror::Mirror,
