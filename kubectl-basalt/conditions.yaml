@@ -131,7 +131,15 @@ DCSCluster:
     CredentialsMissing: &credentials-missing
       waits: user
       cause: The Secret with the site's credentials does not exist.
-      cure: Create the Secret that credentialSecretRef of the DCSCluster names.
+      cure: Create the Secret that credentialSecretRef of the DCSCluster names, or secretName of its identity.
+    IdentityNotFound: &identity-not-found
+      waits: user
+      cause: The DCSClusterIdentity of the cluster does not exist. Its VMs keep running.
+      cure: Correct identityRef of the DCSCluster, or ask an administrator to create the identity.
+    NamespaceNotAllowed: &namespace-not-allowed
+      waits: user
+      cause: The namespace may not use the DCSClusterIdentity of the cluster. Its VMs keep running.
+      cure: Ask an administrator to add the namespace to allowedNamespaces of the identity.
     CredentialsInvalid: &credentials-invalid
       waits: user
       cause: The site refuses the user or the password, or the Secret is incomplete.
@@ -178,6 +186,12 @@ DCSCluster:
       waits: user
       cause: The site has no compute cluster with the name of a failure domain.
       cure: Correct the name in spec.failureDomains, or remove the entry.
+    NotAllowedByIdentity: &not-allowed
+      waits: user
+      cause: A setting is beyond the limits of the DCSClusterIdentity.
+      cure: >-
+        Ask an administrator to raise the limit, or change the setting. If it is in the DCSMachineTemplate, delete the
+        Machine afterwards.
     NoUsableHosts:
       waits: site
       cause: No host of a failure domain can run VMs.
@@ -456,6 +470,9 @@ DCSMachine:
     LockedOut: *locked-out
     PasswordChangeRequired: *password-change
     SiteNotFound: *site-not-found
+    IdentityNotFound: *identity-not-found
+    NamespaceNotAllowed: *namespace-not-allowed
+    NotAllowedByIdentity: *not-allowed
     SiteBusy: *site-busy
     SiteThrottled: *site-throttled
     SiteUnreachable: *site-unreachable

@@ -130,8 +130,12 @@ impl Credentials {
 
 /// Returns whether two IDs or URNs refer to the same site.
 pub fn is_same_site(one: &str, other: &str) -> bool {
-    let id = |site: &str| site.trim().rsplit(':').next().unwrap_or_default().to_ascii_uppercase();
-    id(one) == id(other)
+    site_id(one) == site_id(other)
+}
+
+/// Returns the ID in upper case of a site that is given by its ID or URN.
+pub fn site_id(site: &str) -> String {
+    site.trim().rsplit(':').next().unwrap_or_default().to_ascii_uppercase()
 }
 
 /// Whether a text is the address of a directory on a CIFS or NFS share.

@@ -305,6 +305,11 @@ impl Manager {
         Arc::clone(&self.dependencies.metrics)
     }
 
+    /// Namespace in which the provider is installed.
+    pub fn pod_namespace(&self) -> &str {
+        &self.dependencies.pod.namespace
+    }
+
     /// Feature gates from `--feature-gates`.
     pub fn feature_gates(&self) -> &FeatureGates {
         &self.args.feature_gates

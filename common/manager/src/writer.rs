@@ -14,7 +14,7 @@ use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::Cond
 use kube::{
     Api, Client, Resource, ResourceExt,
     api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
-    core::{NamespaceResourceScope, object::HasStatus},
+    core::object::HasStatus,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
@@ -24,25 +24,18 @@ use crate::{
     ErrorCategory, ObjectKey, ReconcileError,
     clock::Clock,
     error::is_not_found,
-    informer::version_number,
+    informer::{ResourceScope, version_number},
     read_your_writes::{ExpectedState, UnobservedWrites},
 };
 
 /// A kind that a [`Writer`] can write.
 pub trait WritableResource:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + Serialize
-    + DeserializeOwned
-    + Clone
-    + Debug
-    + Send
-    + Sync
-    + 'static
+    Resource<DynamicType = (), Scope: ResourceScope> + Serialize + DeserializeOwned + Clone + Debug + Send + Sync + 'static
 {
 }
 
 impl<K> WritableResource for K where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
+    K: Resource<DynamicType = (), Scope: ResourceScope>
         + Serialize
         + DeserializeOwned
         + Clone
@@ -83,9 +76,9 @@ impl Writer {
         &self.client
     }
 
-    /// Returns the API of a kind in a namespace, for live reads.
+    /// Returns the API of a kind in a namespace, for live reads. Cluster-scoped kinds ignore the namespace.
     pub fn api<K: WritableResource>(&self, namespace: &str) -> Api<K> {
-        Api::namespaced(self.client.clone(), namespace)
+        K::Scope::api(self.client.clone(), Some(namespace))
     }
 
     /// Applies an object server-side and returns the result. Fields that this field manager applied before and that

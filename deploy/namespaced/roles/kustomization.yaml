@@ -5,6 +5,7 @@ kind: Component
 resources:
 - cluster-access.yaml
 - control-plane-infrastructure.yaml
+- identities.yaml
 patches:
 - target:
     kind: ClusterRole

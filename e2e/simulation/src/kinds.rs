@@ -40,6 +40,7 @@ pub const KUBEADM_CONTROL_PLANE: Kind = kind(CONTROL_PLANE, "v1beta2", "KubeadmC
 pub const RESTORE: Kind = kind(operations::GROUP, "v1alpha1", "EtcdRestore", "etcdrestores");
 pub const ROTATION: Kind = kind(operations::GROUP, "v1alpha1", "CredentialRotation", "credentialrotations");
 pub const DCS_CLUSTER: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSCluster", "dcsclusters");
+pub const DCS_IDENTITY: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSClusterIdentity", "dcsclusteridentities");
 pub const DCS_MACHINE: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSMachine", "dcsmachines");
 pub const DCS_POOL: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSIpHostnamePool", "dcsiphostnamepools");
 pub const DCS_REMEDIATION: Kind = kind(INFRASTRUCTURE, "v1beta1", "DCSRemediation", "dcsremediations");

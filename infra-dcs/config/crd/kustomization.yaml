@@ -1,4 +1,5 @@
 resources:
+- bases/infrastructure.cluster.x-k8s.io_dcsclusteridentities.yaml
 - bases/infrastructure.cluster.x-k8s.io_dcsclusters.yaml
 - bases/infrastructure.cluster.x-k8s.io_dcsclustertemplates.yaml
 - bases/infrastructure.cluster.x-k8s.io_dcsiphostnamepools.yaml

@@ -7,6 +7,7 @@ use cluster_api::{
     labels, owner,
     v1beta2::{Cluster, ContractReference, GROUP as CORE, Machine},
 };
+use dcs_proto::credentials::site_id;
 use kube::{Resource, ResourceExt};
 use manager::{Informer, Manager, ObjectKey};
 
@@ -19,6 +20,7 @@ use crate::{
         restart::{RestartRequest, restart_request},
         unwritten::UnwrittenRecords,
     },
+    site::Identities,
 };
 
 /// Index of `DCSMachine`s by pool; values are `namespace/name` of the pool.
@@ -30,6 +32,10 @@ const BY_INFRA: &str = "infra";
 const UNREADABLE: &str = "unreadable";
 /// Index of `DCSCluster`s that are being deleted. All of them have the same index value.
 const BY_DELETION: &str = "deletion";
+/// Index of `DCSCluster`s by the name of their identity.
+const BY_IDENTITY: &str = "identity";
+/// Index of `DCSCluster`s that have an identity by their namespace.
+const BY_NAMESPACE: &str = "namespace";
 /// Index of `DCSMachine`s and pools by the IDs of the site tasks that they wait for.
 const BY_TASK: &str = "task";
 /// Index of `DCSMachine`s by the IP addresses of their NICs, of `DCSCluster`s by their virtual address, of pools by the
@@ -47,6 +53,8 @@ pub struct Caches {
     pub machines: Informer<DCSMachine>,
     /// `DCSCluster`s.
     pub infras: Informer<DCSCluster>,
+    /// `DCSClusterIdentity` objects, and the namespaces that they select.
+    pub identities: Identities,
     /// `DCSIpHostnamePool`s.
     pub pools: Informer<DCSIpHostnamePool>,
     /// Machines of core Cluster API.
@@ -91,6 +99,8 @@ impl Caches {
         let infras = Informer::default()
             .index(BY_CLUSTER, labeled_cluster)
             .index(BY_ADDRESS, |infra| virtual_address(infra).map(str::to_owned).into_iter().collect())
+            .index(BY_IDENTITY, |infra| infra.spec.identity_name().map(str::to_owned).into_iter().collect())
+            .index(BY_NAMESPACE, |infra| infra.spec.identity_name().and(infra.namespace()).into_iter().collect())
             .index(BY_DELETION, |infra: &DCSCluster| {
                 infra.metadata.deletion_timestamp.iter().map(|_| BY_DELETION.to_owned()).collect()
             });
@@ -103,6 +113,7 @@ impl Caches {
         Self {
             machines: manager.informer(machines),
             infras: manager.informer(infras),
+            identities: Identities::new(manager),
             pools: manager.informer(pools),
             owners: manager.informer(Informer::default()),
             clusters: manager.informer(Informer::default()),
@@ -171,6 +182,24 @@ impl Caches {
         self.infras.by_index(BY_DELETION, BY_DELETION)
     }
 
+    /// Returns the `DCSCluster`s that name an identity.
+    pub fn infras_of_identity(&self, identity: &str) -> Vec<Arc<DCSCluster>> {
+        self.infras.by_index(BY_IDENTITY, identity)
+    }
+
+    /// Returns the `DCSCluster`s of a namespace that name any identity.
+    pub fn infras_with_identity_in(&self, namespace: &str) -> Vec<Arc<DCSCluster>> {
+        self.infras.by_index(BY_NAMESPACE, namespace)
+    }
+
+    /// Returns whether a cluster may take over VMs and volumes that have no owner mark. With its own Secret, it has all
+    /// rights at the site anyway.
+    pub fn may_take_over(&self, infra: &DCSCluster) -> bool {
+        let identity = self.identities.access(infra).ok().and_then(|access| access.identity);
+        infra.spec.identity_name().is_none()
+            || identity.is_some_and(|identity| identity.spec.allow_takeover == Some(true))
+    }
+
     /// Returns the pools that record volumes of a `DCSCluster`.
     pub fn pools_of_infra(&self, infra: &DCSCluster) -> Vec<Arc<DCSIpHostnamePool>> {
         self.pools.by_index(BY_INFRA, &ObjectKey::of(infra).to_string())
@@ -189,7 +218,7 @@ impl Caches {
     /// Returns the machines at the site of `infra` whose VM is being created, then the waiting ones in their order. Those
     /// can be many, and are looked up only if the caller reads that far.
     pub fn creation_queue(&self, infra: &DCSCluster) -> impl Iterator<Item = Arc<DCSMachine>> {
-        let site = Some(site_of(infra));
+        let site = Some(self.site_of_infra(infra));
         let in_state = |state| {
             let stored = self.machines.by_index(BY_QUEUE, state);
             let mut machines = self.unwritten.correct(stored, |machine| queue_state(machine) == Some(state));
@@ -244,9 +273,17 @@ impl Caches {
         self.infra_of_cluster(&*self.clusters.get(&ObjectKey::of(object).with_name(name))?)
     }
 
-    /// Returns the site of an object with a cluster label, as [`site_of`] names it.
+    /// Returns the site of an object with a cluster label, as [`Caches::site_of_infra`] names it.
     pub fn site_of<K: Resource<DynamicType = ()>>(&self, object: &K) -> Option<String> {
-        self.infra_of(object).map(|infra| site_of(&infra))
+        self.infra_of(object).map(|infra| self.site_of_infra(&infra))
+    }
+
+    /// Returns a name that identifies the site of a cluster. Clusters of the same site share creation permits and workers.
+    pub fn site_of_infra(&self, infra: &DCSCluster) -> String {
+        let of_identity = self.identities.named_by(infra).map(|identity| identity.spec.site.clone());
+        let site = of_identity.or_else(|| infra.spec.site.clone()).filter(|site| !site.is_empty());
+        let credentials = || ObjectKey::of(infra).with_name(infra.spec.secret_name().unwrap_or_default()).to_string();
+        site.map_or_else(credentials, |site| site_id(&site))
     }
 
     /// Returns a function for a watch that maps objects with the help of these caches.
@@ -295,10 +332,4 @@ fn refers_to<K: Resource<DynamicType = ()>>(
 ) -> bool {
     owner.meta().namespace == object.meta().namespace
         && reference.is_some_and(|to| to.kind == K::kind(&()) && Some(&to.name) == object.meta().name.as_ref())
-}
-
-/// Returns a name that identifies the site of a cluster. Clusters of the same site share creation permits and workers.
-pub fn site_of(infra: &DCSCluster) -> String {
-    let credentials = || format!("{}/{}", infra.namespace().unwrap_or_default(), infra.spec.credential_secret_ref.name);
-    infra.spec.site.clone().filter(|site| !site.is_empty()).unwrap_or_else(credentials)
 }

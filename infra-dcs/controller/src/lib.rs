@@ -27,6 +27,7 @@ use crate::{
         Defaults,
         cluster::{self, ClusterReconciler},
         disks::{self, DiskReconciler},
+        identity,
         machine::{self, MachineReconciler},
         management::ManagementCluster,
         pool::{self, PoolReconciler},
@@ -84,6 +85,7 @@ enum Command {
 /// Names of all effects of this provider, for crash tests.
 pub fn effects() -> impl Iterator<Item = &'static str> {
     let effects = machine::EFFECTS.iter().chain(cluster::EFFECTS).chain(pool::EFFECTS);
+    let effects = effects.chain(identity::EFFECTS);
     effects.chain(disks::EFFECTS).chain(template::EFFECTS).chain(secrets::EFFECTS).chain(remediation::EFFECTS).copied()
 }
 
@@ -125,6 +127,7 @@ pub async fn run(args: Args) -> Result<(), TakeoverError> {
 /// Adds the controllers and webhooks of this provider to a manager.
 pub fn register(manager: &mut Manager, sites: &Sites, concurrency: Concurrency, defaults: &Defaults) {
     let caches = Caches::new(manager);
+    let sites = &sites.with_identities(&caches.identities);
     let management = Arc::new(ManagementCluster::new(manager.client()));
     let pool_changes = PoolChanges::new(&caches.pools);
 
@@ -138,6 +141,7 @@ pub fn register(manager: &mut Manager, sites: &Sites, concurrency: Concurrency, 
     let secret_checks = secrets::register(manager, &caches, reconciler, concurrency.clusters);
     let reconciler = ClusterReconciler::new(manager, &caches, sites, &management, secret_checks);
     cluster::register(manager, &caches, reconciler, concurrency.clusters);
+    identity::register(manager, &caches.identities);
     let disks = DiskReconciler::new(manager, &caches, sites, &management, &pool_changes);
     let reconciler = PoolReconciler::new(manager, &caches, disks, pool_changes);
     let pools = pool::register(manager, &caches, reconciler, concurrency.clusters);

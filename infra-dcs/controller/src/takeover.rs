@@ -145,19 +145,7 @@ async fn of_cluster(
     let machines = caches.machines_of_cluster(&ObjectKey::of(&*cluster));
     let is_pending =
         machines.iter().any(|machine| !machine.annotations().contains_key(crate::records::machine::ANNOTATION));
-    let name = &infra.spec.credential_secret_ref.name;
-    match secrets.get(&ObjectKey::of(infra).with_name(name)).await? {
-        None => items.push(Item::Decision(format!("create Secret {name} with the credentials of the site"))),
-        Some(secret) => {
-            match credentials::for_cluster(&secret, infra) {
-                Err(error) => items.push(Item::Decision(format!("correct the credentials: {error}"))),
-                Ok(read) if is_pending && read.ca_bundle.is_empty() && !read.insecure_skip_tls_verify => items.push(Item::Action(format!(
-                    "verify the certificate of the site; if `basalt-dcs-adapter check` does not trust it, add caBundle to Secret {name}"
-                ))),
-                Ok(_) => {}
-            }
-        }
-    }
+    items.extend(of_credentials(caches, secrets, infra, is_pending).await?);
     if let Some(rule) = infra.status.as_ref().and_then(|status| status.control_plane_ha.as_ref()) {
         let enabled = infra.spec.control_plane_ha.as_ref().and_then(|ha| ha.enabled) == Some(true);
         let verb = if enabled { "keep" } else { "delete" };
@@ -172,6 +160,31 @@ async fn of_cluster(
         ));
     }
     Ok(items)
+}
+
+/// Returns what the login needs. `is_pending` is whether the cluster has machines that are not taken over yet.
+async fn of_credentials(
+    caches: &Caches,
+    secrets: &SecretCache,
+    infra: &DCSCluster,
+    is_pending: bool,
+) -> Result<Option<Item>, ReconcileError> {
+    let Some(name) = infra.spec.secret_name() else {
+        let decision = "use an identity that allows this namespace and has spec.allowTakeover";
+        return Ok((is_pending && !caches.may_take_over(infra)).then(|| Item::Decision(decision.into())));
+    };
+    let Some(secret) = secrets.get(&ObjectKey::of(infra).with_name(name)).await? else {
+        return Ok(Some(Item::Decision(format!("create Secret {name} with the credentials of the site"))));
+    };
+    Ok(match credentials::for_cluster(&secret, infra) {
+        Err(error) => Some(Item::Decision(format!("correct the credentials: {error}"))),
+        Ok(read) if is_pending && read.ca_bundle.is_empty() && !read.insecure_skip_tls_verify => {
+            Some(Item::Action(format!(
+                "verify the certificate of the site; if `basalt-dcs-adapter check` does not trust it, add caBundle to Secret {name}"
+            )))
+        }
+        Ok(_) => None,
+    })
 }
 
 /// Returns what new machines would lack that the other implementation has supplied.

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, path::Path};
 const ACT: &[&str] = &[
     "cluster/act",
     "disks/act",
+    "identity.rs",
     "machine/act",
     "pool/act",
     "pool_changes.rs",
@@ -28,8 +29,17 @@ const WRITES: &[&str] = &[
 ];
 
 /// Prefixes of the names of effects.
-const PREFIXES: &[&str] =
-    &["cluster-", "credentials-", "disks-", "encryption-", "machine-", "pool-", "remediation-", "template-"];
+const PREFIXES: &[&str] = &[
+    "cluster-",
+    "credentials-",
+    "disks-",
+    "encryption-",
+    "identity-",
+    "machine-",
+    "pool-",
+    "remediation-",
+    "template-",
+];
 
 /// Returns the code of all files in `src` without their tests, by path.
 fn sources(folder: &Path, found: &mut Vec<(String, String)>) {
@@ -72,5 +82,5 @@ fn lists_effects_and_confines_them_to_act() {
     named.retain(|name| !["cluster-api", "encryption-provider-config"].contains(name));
     let listed: BTreeSet<&str> = dcs_controller::effects().collect();
     assert_eq!(named, listed, "`EFFECTS` of each controller must list exactly the names in its code");
-    assert_eq!(writes, 42, "a write was added: run it in `fault::around`, then count it here");
+    assert_eq!(writes, 46, "a write was added: run it in `fault::around`, then count it here");
 }

@@ -13,8 +13,11 @@ const fn addition(place: &'static str, reason: &'static str) -> Allowed {
 /// Field of `DCSCluster` that is a map in the published schema, and a list for core Cluster API. Its schema accepts both.
 const FAILURE_DOMAINS: &str = "dcsclusters v1beta1 /status/failureDomains";
 
-/// Allowed differences and their reasons. All but [`FAILURE_DOMAINS`] are additions: published fields must not be missing
-/// or changed.
+/// Field of `DCSCluster` that the published schema requires.
+const SECRET_REQUIRED: &str = "dcsclusters v1beta1 /spec/credentialSecretRef required";
+
+/// Allowed differences and their reasons. All but [`FAILURE_DOMAINS`] and [`SECRET_REQUIRED`] are additions: published
+/// fields must not be missing or changed.
 const ALLOWED: &[Allowed] = &[
     addition(" columns/", "columns of `kubectl get`; the published CRDs have none"),
     addition(" names/shortNames", "short names for kubectl"),
@@ -28,6 +31,8 @@ const ALLOWED: &[Allowed] = &[
         "dcsclusters v1beta1 /spec/controlPlaneLoadBalancer/image",
         "selects the image of the static pod that serves a virtual IP address",
     ),
+    addition("dcsclusters v1beta1 /spec/identityRef", "selects a login whose password the namespace cannot read"),
+    addition(SECRET_REQUIRED, "a cluster with an identity has no Secret"),
     addition(FAILURE_DOMAINS, "the v1beta2 contract reads a list"),
     addition("dcsiphostnamepools v1beta1 /status/allocations", "reports the machine that holds each entry"),
     addition("dcsiphostnamepools v1beta1 /status/conditions", "conditions report what a pool waits for"),
@@ -81,7 +86,8 @@ fn matches_published_schemas_except_allowed_additions() {
     let (unexplained, unused) = check_allowed(&found, ALLOWED);
     assert!(unexplained.is_empty(), "differences without a reason:\n{}", unexplained.join("\n"));
     assert!(unused.is_empty(), "reasons without a difference: {unused:?}");
-    let is_widened = |difference: &Difference| difference.place.starts_with(FAILURE_DOMAINS);
+    let is_widened =
+        |difference: &Difference| difference.place.starts_with(FAILURE_DOMAINS) || difference.place == SECRET_REQUIRED;
     let narrower = found.iter().filter(|difference| difference.published.is_some() && !is_widened(difference));
     let narrower: Vec<_> = narrower.collect();
     assert!(narrower.is_empty(), "something published is missing or other: {narrower:?}");
@@ -90,6 +96,6 @@ fn matches_published_schemas_except_allowed_additions() {
 #[test]
 fn round_trips_generated_yaml() {
     let yaml = cluster_api::crd::to_yaml(&dcs_controller::api::crd::definitions()).unwrap();
-    assert_eq!(yaml.matches("kind: CustomResourceDefinition").count(), 7);
+    assert_eq!(yaml.matches("kind: CustomResourceDefinition").count(), 8);
     assert!(!yaml.contains("nullable"));
 }

@@ -23,6 +23,7 @@ const SOURCES: &[(&str, &[&str])] = &[
     ("infra-dcs/controller/src/controllers/machine", &["DCSMachine"]),
     ("infra-dcs/controller/src/controllers/pool", &["DCSIpHostnamePool", "DCSMachine"]),
     ("infra-dcs/controller/src/controllers/remediation.rs", &["DCSRemediation", "Machine"]),
+    ("infra-dcs/controller/src/site/identities.rs", &["DCSCluster", "DCSMachine"]),
     ("infra-dcs/controller/src/site/request.rs", &["DCSMachine"]),
     ("proto/src/credentials.rs", &["DCSCluster", "DCSMachine"]),
 ];

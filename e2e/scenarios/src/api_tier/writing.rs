@@ -14,11 +14,12 @@ use super::{
     server::{Server, accepted, rejected, same},
 };
 
-const DEFINITIONS: [(&str, &[&str]); 11] = [
+const DEFINITIONS: [(&str, &[&str]); 12] = [
     ("kubeadmconfigs.bootstrap.cluster.x-k8s.io", &["v1beta1", "v1beta2"]),
     ("kubeadmconfigtemplates.bootstrap.cluster.x-k8s.io", &["v1beta1", "v1beta2"]),
     ("kubeadmcontrolplanes.controlplane.cluster.x-k8s.io", &["v1beta1", "v1beta2"]),
     ("kubeadmcontrolplanetemplates.controlplane.cluster.x-k8s.io", &["v1beta1", "v1beta2"]),
+    ("dcsclusteridentities.infrastructure.cluster.x-k8s.io", &["v1beta1"]),
     ("dcsclusters.infrastructure.cluster.x-k8s.io", &["v1beta1"]),
     ("dcsclustertemplates.infrastructure.cluster.x-k8s.io", &["v1beta1"]),
     ("dcsmachines.infrastructure.cluster.x-k8s.io", &["v1beta1"]),

@@ -26,6 +26,9 @@ evict-pod: a rotation; crashed with --soak
 extend-token: a machine that takes minutes to join
 fence-machine: a recovery; crashed with --soak
 hand-over-metadata: changed labels or annotations
+identity-add-finalizer: a DCSClusterIdentity
+identity-remove-finalizer: a DCSClusterIdentity
+identity-set-owners: a DCSClusterIdentity
 label-backup-secret: a recovery; crashed with --soak
 label-infrastructure: a template whose machines have labels of their own
 label-referenced-secret: a Secret that the move would leave behind

@@ -162,7 +162,8 @@ spec:
                         description: |-
                           credentialSecretRef names the Secret with the login for the DCS site, in the namespace of this object. Required
                           keys are `endpoint` (such as `https://10.0.0.1:7443`), `authUser` and `authKey`; optional ones are `userType`,
-                          `site`, `caBundle` and `insecureSkipTLSVerify`. To rotate the password, change the Secret.
+                          `site`, `caBundle` and `insecureSkipTLSVerify`. To rotate the password, change the Secret. Required unless
+                          `identityRef` is set.
                         properties:
                           name:
                             default: ""
@@ -213,6 +214,19 @@ spec:
                         x-kubernetes-list-map-keys:
                         - name
                         x-kubernetes-list-type: map
+                      identityRef:
+                        description: |-
+                          identityRef names the `DCSClusterIdentity` whose login is used. It takes precedence over `credentialSecretRef`.
+                          It can be added or changed without replacing a machine.
+                        properties:
+                          name:
+                            default: ""
+                            description: >-
+                              name is the name of the `DCSClusterIdentity`. If it is empty, the cluster has
+                              no identity.
+                            type: string
+                        type: object
+                        x-kubernetes-map-type: atomic
                       networkType:
                         description: |-
                           networkType names the network plugin (CNI) of the workload cluster. It must be `kube-ovn`, but has no effect: the
@@ -220,13 +234,12 @@ spec:
                         type: string
                       site:
                         description: |-
-                          site is the ID of the DCS site that runs the VMs, such as `5A1C0D3E`. It may be omitted when the credentials
-                          Secret has the key `site`; if both are set, they must be the same. It cannot be changed once the infrastructure
-                          is ready.
+                          site is the ID of the DCS site that runs the VMs, such as `5A1C0D3E`. It may be omitted when the identity
+                          or the credentials Secret names the site; if both are set, they must be the same. It cannot be changed once the
+                          infrastructure is ready.
                         type: string
                     required:
                     - controlPlaneLoadBalancer
-                    - credentialSecretRef
                     - networkType
                     type: object
                 required:

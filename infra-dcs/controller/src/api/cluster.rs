@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::{Condition, Initialization, LocalReference, schema};
+use super::{Condition, Initialization, LocalReference, identity::IdentityReference, schema};
 
 /// `DCSClusterSpec` defines the desired state of a `DCSCluster`: the DCS site that runs the cluster's VMs, the
 /// credentials for it, and the endpoint of the API server.
@@ -44,8 +44,10 @@ pub struct DCSClusterSpec {
     pub control_plane_load_balancer: LoadBalancer,
     /// credentialSecretRef names the Secret with the login for the DCS site, in the namespace of this object. Required
     /// keys are `endpoint` (such as `https://10.0.0.1:7443`), `authUser` and `authKey`; optional ones are `userType`,
-    /// `site`, `caBundle` and `insecureSkipTLSVerify`. To rotate the password, change the Secret.
-    pub credential_secret_ref: LocalReference,
+    /// `site`, `caBundle` and `insecureSkipTLSVerify`. To rotate the password, change the Secret. Required unless
+    /// `identityRef` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credential_secret_ref: Option<LocalReference>,
     /// encryptionProviderConfigRef names a Secret in the namespace of this object whose key `encryption-provider.conf`
     /// holds the API server's encryption configuration. Without it, the provider generates an encryption key for the
     /// cluster. Set it on clusters that restore etcd data of another cluster, such as the standby of a disaster
@@ -59,14 +61,31 @@ pub struct DCSClusterSpec {
     #[schemars(length(max = 100))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub failure_domains: Vec<ComputeClusterReference>,
+    /// identityRef names the `DCSClusterIdentity` whose login is used. It takes precedence over `credentialSecretRef`.
+    /// It can be added or changed without replacing a machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity_ref: Option<IdentityReference>,
     /// networkType names the network plugin (CNI) of the workload cluster. It must be `kube-ovn`, but has no effect: the
     /// provider installs no network plugin, and works with any.
     pub network_type: String,
-    /// site is the ID of the DCS site that runs the VMs, such as `5A1C0D3E`. It may be omitted when the credentials
-    /// Secret has the key `site`; if both are set, they must be the same. It cannot be changed once the infrastructure
-    /// is ready.
+    /// site is the ID of the DCS site that runs the VMs, such as `5A1C0D3E`. It may be omitted when the identity
+    /// or the credentials Secret names the site; if both are set, they must be the same. It cannot be changed once the
+    /// infrastructure is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
+}
+
+impl DCSClusterSpec {
+    /// Returns the name of the cluster's identity.
+    pub fn identity_name(&self) -> Option<&str> {
+        self.identity_ref.as_ref().map(|reference| reference.name.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Returns the name of the cluster's own Secret with credentials, unless an identity replaces it.
+    pub fn secret_name(&self) -> Option<&str> {
+        let reference = self.credential_secret_ref.as_ref().filter(|_| self.identity_name().is_none());
+        reference.map(|reference| reference.name.as_str()).filter(|name| !name.is_empty())
+    }
 }
 
 /// `ComputeClusterReference` selects a compute cluster of the site as a failure domain.

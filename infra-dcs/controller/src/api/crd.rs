@@ -12,8 +12,8 @@ use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
 use super::{
-    DCSCluster, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation,
-    DCSRemediationTemplate, GROUP,
+    DCSCluster, DCSClusterIdentity, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate,
+    DCSRemediation, DCSRemediationTemplate, GROUP,
 };
 
 /// Returns all CRDs, sorted by name.
@@ -24,7 +24,11 @@ pub fn definitions() -> Vec<Value> {
     // Templates for remediation have no owner either.
     let mut remediation_template = definition(&DCSRemediationTemplate::crd());
     remediation_template["metadata"]["labels"][MOVE] = json!("");
+    // `clusterctl move` copies identities with the Secrets that they own, and deletes neither.
+    let mut identity = definition(&DCSClusterIdentity::crd());
+    identity["metadata"]["labels"]["clusterctl.cluster.x-k8s.io/move-hierarchy"] = json!("");
     vec![
+        identity,
         unobserved(definition(&DCSCluster::crd())),
         definition(&DCSClusterTemplate::crd()),
         pool,
@@ -54,6 +58,7 @@ pub fn roles() -> Vec<Value> {
     let own = [
         crd::rule(&[GROUP], &kinds, &["list", "patch", "watch"]),
         crd::rule(&[GROUP], &["dcsmachines"], &["get"]),
+        crd::rule(&[GROUP], &["dcsclusteridentities"], &["get", "list", "patch", "watch"]),
         // The provider does not delete templates. API servers that enforce permissions on owner references require this
         // permission to restore the owners of templates.
         crd::rule(&[GROUP], &["dcsmachinetemplates"], &["delete"]),
@@ -73,8 +78,8 @@ pub fn roles() -> Vec<Value> {
         // Secrets are only accessed by name: credentials, boot data, cluster CA and encryption keys. `create` is needed
         // for encryption keys, `patch` to restore their owner references and to protect credentials.
         crd::rule(&[""], &["secrets"], &["create", "get", "patch"]),
-        // The UID of `kube-system` is part of the owner marks at the site.
-        crd::rule(&[""], &["namespaces"], &["get"]),
+        // The UID of `kube-system` is part of the owner marks at the site. Identities select namespaces by their labels.
+        crd::rule(&[""], &["namespaces"], &["get", "list", "watch"]),
         // Clients of the metrics and diagnostics endpoints are authenticated and authorized by the API server.
         crd::rule(&["authentication.k8s.io"], &["tokenreviews"], &["create"]),
         crd::rule(&["authorization.k8s.io"], &["subjectaccessreviews"], &["create"]),

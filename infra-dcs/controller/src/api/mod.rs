@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod cluster_template;
 pub mod condition_types;
 pub mod crd;
+pub mod identity;
 pub mod machine;
 pub mod pool;
 pub mod remediation;
@@ -29,6 +30,7 @@ pub use cluster_api::conditions::v1beta1::Condition;
 
 pub use cluster::{DCSCluster, DCSClusterSpec, DCSClusterStatus};
 pub use cluster_template::{DCSClusterTemplate, DCSClusterTemplateSpec};
+pub use identity::{DCSClusterIdentity, DCSClusterIdentitySpec};
 pub use machine::{DCSMachine, DCSMachineSpec, DCSMachineStatus};
 pub use pool::{DCSIpHostnamePool, DCSIpHostnamePoolSpec, DCSIpHostnamePoolStatus};
 pub use remediation::{DCSRemediation, DCSRemediationSpec, DCSRemediationStatus, DCSRemediationTemplate};
@@ -42,6 +44,8 @@ pub const GROUP: &str = "infrastructure.cluster.x-k8s.io";
 pub const MACHINE_FINALIZER: &str = "dcsmachine.infrastructure.cluster.x-k8s.io";
 /// Finalizer of a `DCSCluster`.
 pub const CLUSTER_FINALIZER: &str = "dcscluster.infrastructure.cluster.x-k8s.io";
+/// Finalizer of a `DCSClusterIdentity`. It is removed after its Secret is released.
+pub const IDENTITY_FINALIZER: &str = "dcsclusteridentity.infrastructure.cluster.x-k8s.io";
 /// Finalizer of a `DCSIpHostnamePool`.
 pub const POOL_FINALIZER: &str = "dcsiphostnamepool.infrastructure.cluster.x-k8s.io";
 /// Finalizer of the `IPAddressClaim` of a `DCSMachine`. It is removed after the VM is deleted.

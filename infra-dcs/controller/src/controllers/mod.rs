@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod decision;
 pub mod disks;
 pub mod encryption;
+pub mod identity;
 mod infra;
 pub mod machine;
 pub(crate) mod management;

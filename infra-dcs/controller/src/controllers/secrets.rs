@@ -85,11 +85,12 @@ impl SecretReconciler {
         infra: &DCSCluster,
         cluster: &Cluster,
     ) -> Result<Option<Duration>, ReconcileError> {
-        let name = &infra.spec.credential_secret_ref.name;
-        let protected = infra.annotations().get(PROTECTED);
-        if protected.is_some_and(|protected| protected != name) {
+        let (name, protected) = (infra.spec.secret_name(), infra.annotations().get(PROTECTED).map(String::as_str));
+        if protected.is_some() && protected != name {
             self.secrets.release(infra).await?;
         }
+        // The Secret of an identity is not among the manifests of a cluster.
+        let Some(name) = name else { return self.record_protected(infra, None).await.map(|()| None) };
         let key = ObjectKey::of(infra).with_name(name);
         let secret = match self.secrets.cache.get_within(ACCEPTED_LOGIN_AGE, &key).await? {
             // A deleted Secret may have been replaced since it was cached.
@@ -114,13 +115,18 @@ impl SecretReconciler {
         }
         // A refused login is repeated when the Secret changes, so the Secret is not changed until a login was accepted.
         if let Some(patch) = protection(&secret, infra).filter(|_| is_accepted(infra)) {
-            if protected != Some(name) {
-                let patch = json!({"metadata": {"annotations": {PROTECTED: name}}});
-                fault::around("credentials-record", self.secrets.writer.merge(infra, patch)).await?;
-            }
+            self.record_protected(infra, Some(name)).await?;
             self.secrets.merge("credentials-protect", &secret, patch).await?;
         }
         Ok(None)
+    }
+
+    async fn record_protected(&self, infra: &DCSCluster, name: Option<&str>) -> Result<(), ReconcileError> {
+        if infra.annotations().get(PROTECTED).map(String::as_str) == name {
+            return Ok(());
+        }
+        let patch = json!({"metadata": {"annotations": {PROTECTED: name}}});
+        fault::around("credentials-record", self.secrets.writer.merge(infra, patch)).await.map(drop)
     }
 }
 

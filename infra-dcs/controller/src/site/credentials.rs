@@ -3,14 +3,15 @@
 use dcs_proto::credentials::{Credentials, CredentialsError, is_same_site};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
-use kube::ResourceExt;
+use kube::{Resource, ResourceExt, core::ObjectMeta};
+use manager::ObjectKey;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::api::{DCSCluster, DCSClusterSpec, condition, condition_types::CREDENTIALS};
+use crate::api::{DCSCluster, DCSClusterIdentity, DCSClusterSpec, condition, condition_types::CREDENTIALS};
 
-/// Annotation of a `DCSCluster` with the earliest time for the next login after a refusal, as JSON. It survives
-/// restarts of the adapter.
+/// Annotation of a `DCSCluster` or identity with the earliest time for the next login after a refusal, as JSON. It
+/// survives restarts of the adapter.
 pub(crate) const LOGIN_BACKOFF: &str = "infrastructure.cluster.x-k8s.io/dcs-login-backoff";
 /// Deprecated name of [`LOGIN_BACKOFF`]. It is still read, and removed when the backoff changes.
 const DEPRECATED_LOGIN_BACKOFF: &str = "infrastructure.cluster.x-k8s.io/dcs-login-silence";
@@ -32,14 +33,19 @@ impl LoginBackoff {
         Self { secret: secret.to_owned(), until }
     }
 
-    /// Returns the pause that a cluster records.
-    pub fn from_cluster(infra: &DCSCluster) -> Option<Self> {
-        let annotations = infra.annotations();
+    /// Returns the pause that a cluster or an identity records.
+    pub fn recorded(object: &ObjectMeta) -> Option<Self> {
+        let annotations = object.annotations.as_ref()?;
         let recorded = annotations.get(LOGIN_BACKOFF).or_else(|| annotations.get(DEPRECATED_LOGIN_BACKOFF))?;
         serde_json::from_str(recorded).ok()
     }
 
-    /// Returns the merge patch of a cluster's annotations that records a pause, or removes the recorded one.
+    /// Returns the recorded pause if it applies to this version of a Secret.
+    pub fn for_secret(object: &ObjectMeta, secret: &Secret) -> Option<Self> {
+        Self::recorded(object).filter(|backoff| Some(&backoff.secret) == secret.metadata.resource_version.as_ref())
+    }
+
+    /// Returns the merge patch of annotations that records a pause, or removes the recorded one.
     pub fn annotations_patch(backoff: Option<&Self>) -> Result<Value, serde_json::Error> {
         let recorded = backoff.map(serde_json::to_string).transpose()?;
         Ok(json!({LOGIN_BACKOFF: recorded, DEPRECATED_LOGIN_BACKOFF: null}))
@@ -57,30 +63,42 @@ pub fn is_accepted(infra: &DCSCluster) -> bool {
     condition(conditions, CREDENTIALS).is_some_and(|known| known.status == "True")
 }
 
-/// Returns the credentials of a cluster, with the pause that the cluster records.
-pub fn for_cluster(secret: &Secret, infra: &DCSCluster) -> Result<Credentials, CredentialsError> {
-    let backoff = LoginBackoff::from_cluster(infra)
-        .filter(|backoff| Some(&backoff.secret) == secret.metadata.resource_version.as_ref());
-    let not_before = backoff.map_or(0, |backoff| backoff.until.as_second());
-    Ok(Credentials { not_before, ..from_secret(secret, &infra.spec)? })
+/// Returns the words that follow "Secret" in a message about the credentials of a cluster.
+pub fn describe_secret(spec: &DCSClusterSpec) -> String {
+    let own = || spec.secret_name().unwrap_or_default().to_owned();
+    spec.identity_name().map_or_else(own, |identity| format!("of DCSClusterIdentity {identity}"))
 }
 
-/// Reads the credentials from a Secret.
-pub fn from_secret(secret: &Secret, spec: &DCSClusterSpec) -> Result<Credentials, CredentialsError> {
-    let name = secret.metadata.name.clone().unwrap_or_default();
+/// Returns the credentials in a cluster's own Secret, with the pause that the cluster records.
+pub fn for_cluster(secret: &Secret, infra: &DCSCluster) -> Result<Credentials, CredentialsError> {
+    from_secret(secret, secret.name_any(), infra, infra.spec.site.as_deref().unwrap_or_default())
+}
+
+/// Returns the credentials of an identity, with the pause that it records. Nothing in them comes from a cluster, whose
+/// author could otherwise choose the site, or delay the logins of all namespaces.
+pub fn for_identity(secret: &Secret, identity: &DCSClusterIdentity) -> Result<Credentials, CredentialsError> {
+    from_secret(secret, ObjectKey::of(secret).to_string(), identity, &identity.spec.site)
+}
+
+/// Reads the credentials from the Secret of `user`, whose `spec.site` is `site`. `name` is the Secret's name in errors.
+fn from_secret<K: Resource<DynamicType = ()>>(
+    secret: &Secret,
+    name: String,
+    user: &K,
+    site: &str,
+) -> Result<Credentials, CredentialsError> {
     let value = |key: &str| Some(secret.data.as_ref()?.get(key)?.0.clone());
     let mut credentials = Credentials::from_secret(&name, value, secret.resource_version().unwrap_or_default())?;
-    if let Some(site) = spec.site.as_ref().filter(|site| !site.is_empty()) {
+    if !site.is_empty() {
         if !credentials.site.is_empty() && !is_same_site(&credentials.site, site) {
-            let reason = format!(
-                "is {}, but spec.site of the DCSCluster is {site}; set both to the same site",
-                credentials.site
-            );
+            let (known, kind) = (&credentials.site, K::kind(&()));
+            let reason = format!("is {known}, but spec.site of the {kind} is {site}; set both to the same site");
             return Err(CredentialsError::Invalid { secret: name, key: "site", reason });
         }
-        credentials.site.clone_from(site);
+        site.clone_into(&mut credentials.site);
     }
-    Ok(credentials)
+    let backoff = LoginBackoff::for_secret(user.meta(), secret);
+    Ok(Credentials { not_before: backoff.map_or(0, |backoff| backoff.until.as_second()), ..credentials })
 }
 
 #[cfg(test)]
@@ -148,7 +166,7 @@ mod tests {
         let at = |second| LoginBackoff::new("7", Timestamp::from_second(second).unwrap());
         let mut infra = cluster_with(DEPRECATED_LOGIN_BACKOFF, &at(1));
         infra.annotations_mut().extend(cluster_with(LOGIN_BACKOFF, &at(2)).metadata.annotations.unwrap());
-        assert_eq!(LoginBackoff::from_cluster(&infra), Some(at(2)));
+        assert_eq!(LoginBackoff::recorded(&infra.metadata), Some(at(2)));
     }
 
     #[rstest]
@@ -157,7 +175,8 @@ mod tests {
     #[case::upper_case(&[("insecureSkipTLSVerify", "True\n")], true)]
     #[case::off(&[("insecureSkipTLSVerify", "false")], false)]
     fn skips_tls_verification_on_request(#[case] pairs: &[(&str, &str)], #[case] expected: bool) {
-        assert_eq!(from_secret(&secret(pairs), &DCSClusterSpec::default()).unwrap().insecure_skip_tls_verify, expected);
+        let infra = DCSCluster::new("c", DCSClusterSpec::default());
+        assert_eq!(for_cluster(&secret(pairs), &infra).unwrap().insecure_skip_tls_verify, expected);
     }
 
     #[rstest]
@@ -176,7 +195,7 @@ mod tests {
         #[case] expected: Result<(UserType, &str), &str>,
     ) {
         let spec = DCSClusterSpec { site: Some(site.to_owned()), ..DCSClusterSpec::default() };
-        match (from_secret(&secret(pairs), &spec), expected) {
+        match (for_cluster(&secret(pairs), &DCSCluster::new("c", spec)), expected) {
             (Ok(read), Ok((user_type, site))) => {
                 assert_eq!((read.user_type, read.site.as_str(), read.key.as_str()), (user_type, site, "p"));
             }

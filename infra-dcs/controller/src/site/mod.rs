@@ -6,6 +6,8 @@
 mod circuit_breaker;
 pub mod credentials;
 mod fair_reconciler;
+mod identities;
+pub mod limits;
 mod queries;
 pub mod request;
 
@@ -38,8 +40,9 @@ use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use circuit_breaker::CircuitBreaker;
 pub use fair_reconciler::{DeferredEnqueuer, FairReconciler};
+pub use identities::{Access, AccessError, Identities};
 
-use crate::api::DCSCluster;
+use crate::api::{DCSCluster, DCSClusterIdentity};
 
 /// Timeout of a call.
 const CALL: Duration = Duration::from_secs(30);
@@ -153,6 +156,7 @@ pub struct Sites {
     adapter: Adapter,
     sessions: Arc<Mutex<HashMap<Fingerprint, Arc<CachedSession>>>>,
     breakers: Arc<Mutex<HashMap<Fingerprint, Arc<CircuitBreaker>>>>,
+    identities: Identities,
 }
 
 impl Sites {
@@ -182,7 +186,13 @@ impl Sites {
     /// Connects to the adapter through a transport.
     pub fn with_transport(transport: Transport) -> Self {
         let adapter = Adapter { transport, listener: Arc::default() };
-        Self { adapter, sessions: Arc::default(), breakers: Arc::default() }
+        Self { adapter, sessions: Arc::default(), breakers: Arc::default(), identities: Identities::default() }
+    }
+
+    /// Returns the same sites for clusters that may use these identities.
+    #[must_use]
+    pub fn with_identities(&self, identities: &Identities) -> Self {
+        Self { identities: identities.clone(), ..self.clone() }
     }
 
     /// Returns the metrics of the adapter in the `OpenMetrics` text format, or an empty text if it does not respond.
@@ -199,21 +209,29 @@ impl Sites {
         }
     }
 
-    /// Returns the site of a cluster, for a login with the credentials in its Secret.
+    /// Returns the site of a cluster, for a login with its own Secret or with an identity that it may use.
     pub async fn of_cluster(
         &self,
         infra: &DCSCluster,
         secrets: &SecretCache,
         purpose: Purpose,
-    ) -> Result<Result<Site, CredentialsError>, ReconcileError> {
-        let key = ObjectKey::of(infra).with_name(&infra.spec.credential_secret_ref.name);
+    ) -> Result<Result<Site, AccessError>, ReconcileError> {
+        let Access { secret: key, identity } = match self.identities.access(infra) {
+            Ok(access) => access,
+            Err(error) => return Ok(Err(error)),
+        };
         let age =
             if purpose == Purpose::Read && credentials::is_accepted(infra) { ACCEPTED_LOGIN_AGE } else { LOGIN_AGE };
         let Some(secret) = secrets.get_within(age, &key).await? else {
-            return Ok(Err(CredentialsError::NotFound(key.name)));
+            let name = if identity.is_some() { key.to_string() } else { key.name };
+            return Ok(Err(CredentialsError::NotFound(name).into()));
         };
-        let site = |credentials| Site { secret: Some((secrets.clone(), key)), ..self.site(credentials) };
-        Ok(credentials::for_cluster(&secret, infra).map(site))
+        let credentials = match &identity {
+            Some(identity) => credentials::for_identity(&secret, identity),
+            None => credentials::for_cluster(&secret, infra),
+        };
+        let site = |credentials| Site { secret: Some((secrets.clone(), key)), identity, ..self.site(credentials) };
+        Ok(credentials.map(site).map_err(AccessError::from))
     }
 
     /// Returns the site for a login.
@@ -227,6 +245,7 @@ impl Sites {
             breaker,
             is_probe: false,
             secret: None,
+            identity: None,
         }
     }
 
@@ -294,9 +313,15 @@ pub struct Site {
     is_probe: bool,
     /// The cached Secret with the credentials.
     secret: Option<(SecretCache, ObjectKey)>,
+    identity: Option<Arc<DCSClusterIdentity>>,
 }
 
 impl Site {
+    /// Returns the identity whose login is used. Its limits apply to what is created at the site.
+    pub fn identity(&self) -> Option<&Arc<DCSClusterIdentity>> {
+        self.identity.as_ref()
+    }
+
     /// Returns the resource version of the credentials Secret.
     pub fn credentials_version(&self) -> &str {
         &self.credentials.version

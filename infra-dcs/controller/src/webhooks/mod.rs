@@ -1,5 +1,6 @@
 //! Maps the paths of the webhook server to the rules in [`validation`].
 
+mod identity;
 pub mod validation;
 
 use std::sync::Arc;
@@ -41,7 +42,7 @@ const TOPOLOGY_DRY_RUN: &str = "topology.cluster.x-k8s.io/dry-run";
 /// Returns the webhooks of this provider. The caches are used to validate objects against each other.
 /// `has_load_balancer_image` is whether the provider has a default image for virtual addresses.
 pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
-    let [of_cluster, of_pool, of_claim, of_machine] = std::array::from_fn(|_| caches.clone());
+    let [of_cluster, of_pool, of_claim, of_machine, of_template] = std::array::from_fn(|_| caches.clone());
     Webhooks::default()
         .mutate("/mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcscluster", |object, request| {
             let [control_plane, workers] = Role::ALL.map(Role::annotation);
@@ -74,7 +75,8 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
                 let (old, new) = objects::<DCSCluster>(request)?;
                 let (pools, clusters) = (of_cluster.pools.all(), of_cluster.infras.all());
                 let taken = related_objects::cluster_address(old.as_ref(), &new, pools.iter().map(AsRef::as_ref));
-                let mut warnings = with_errors(validation::cluster(old.as_ref(), &new), taken)?;
+                let result = with_errors(validation::cluster(old.as_ref(), &new), taken);
+                let mut warnings = both(result, identity::cluster(&of_cluster, old.as_ref(), &new))?;
                 let balancer = &new.spec.control_plane_load_balancer;
                 warnings.extend(validation::missing_image(balancer, has_load_balancer_image));
                 warnings.extend(related_objects::other_clusters(&new, clusters.iter().map(AsRef::as_ref)));
@@ -100,13 +102,13 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
             }
             validate_change(request, || {
                 let (old, new) = objects::<DCSMachine>(request)?;
-                validation::machine(old.as_ref(), &new)
+                both(validation::machine(old.as_ref(), &new), identity::machine(&of_machine, old.as_ref(), &new))
             })
         })
-        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsmachinetemplate", |request| {
+        .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsmachinetemplate", move |request| {
             validate_change(request, || {
                 let (old, new) = objects::<DCSMachineTemplate>(request)?;
-                validation::template(old.as_ref(), &new)
+                both(validation::template(old.as_ref(), &new), identity::template(&of_template, old.as_ref(), &new))
             })
         })
         .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsremediation", |request| {
@@ -132,7 +134,7 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
                         .extend(related_objects::pools_with_same_volume_names(&new, others.iter().map(AsRef::as_ref)));
                     warnings.extend(related_objects::shared_addresses(&new, others.iter().map(AsRef::as_ref)));
                 }
-                result
+                both(result, identity::pool(&of_pool, old.as_ref(), &new))
             })
         })
 }
@@ -203,6 +205,14 @@ fn with_errors(result: ValidationResult, found: Vec<FieldError>) -> ValidationRe
         }
         (Ok(warnings), found) if found.is_empty() => Ok(warnings),
         (Ok(_), found) => Err(found),
+    }
+}
+
+/// Combines two results for an object.
+fn both(one: ValidationResult, other: ValidationResult) -> ValidationResult {
+    match other {
+        Ok(more) => one.map(|warnings| [warnings, more].concat()),
+        Err(errors) => with_errors(one, errors),
     }
 }
 

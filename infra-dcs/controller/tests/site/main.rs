@@ -3,6 +3,7 @@
 
 mod addresses;
 mod held_up;
+mod identities;
 mod machines;
 mod outage;
 mod pools;

@@ -45,6 +45,8 @@ pub struct State {
     pub error: Option<MachineError>,
     /// Error that only the creation of a VM returns.
     pub clone_error: Option<MachineError>,
+    /// Requests that created a VM.
+    pub clones: Vec<v1::CreateMachineRequest>,
     /// VMs that searches return.
     pub machines: Vec<v1::Machine>,
     /// URNs without a VM. Every other URN has a VM, each on a different host.
@@ -259,10 +261,11 @@ macro_rules! service {
                 &self,
                 request: Request<v1::CreateMachineRequest>,
             ) -> Result<Response<v1::Task>, Status> {
-                let (metadata, session) = (request.metadata().clone(), request.into_inner().session);
+                let (metadata, session) = (request.metadata().clone(), request.get_ref().session.clone());
                 if let Some(error) = self.0.lock().clone_error.clone() {
                     return Err(error.into());
                 }
+                self.0.lock().clones.push(request.into_inner());
                 let task = v1::Task { id: "task".into(), entity_urn: "urn:vm".into(), ..v1::Task::default() };
                 self.answer("CreateMachine", &session, &metadata, task).await
             }

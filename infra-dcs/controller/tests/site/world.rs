@@ -21,7 +21,7 @@ use kube::{Client, CustomResourceExt, Resource};
 use kube_model::{
     DeleteParams, ListParams, NumberedSources, Options, Patch, Server, Target, WriteParams, transport::HttpServer,
 };
-use manager::{Manager, testing};
+use manager::{Manager, Webhooks, testing};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -38,11 +38,12 @@ pub struct World {
 }
 
 fn target<K: Resource<DynamicType = ()>>(name: &str, subresource: &str) -> Target {
+    let is_global = ["Namespace", "DCSClusterIdentity"].contains(&&*K::kind(&()));
     Target {
         group: K::group(&()).into_owned(),
         version: K::version(&()).into_owned(),
         plural: K::plural(&()).into_owned(),
-        namespace: "default".to_owned(),
+        namespace: if is_global { "" } else { "default" }.to_owned(),
         name: name.to_owned(),
         subresource: subresource.to_owned(),
     }
@@ -89,14 +90,16 @@ impl World {
         testing::manager(IDENTITY, client.clone(), client)
     }
 
-    /// Starts the provider. It ends with the test.
-    pub fn start(&self) {
+    /// Starts the provider, and returns its webhooks. It ends with the test.
+    pub fn start(&self) -> Webhooks {
         let mut manager = self.manager();
         let workers = Concurrency { machines: 4, clusters: 4 };
         let load_balancer_image = Some("registry.local/default".to_owned());
         let defaults = Defaults { stop_timeout: Duration::from_secs(300), load_balancer_image };
         register(&mut manager, &in_process(&self.site), workers, &defaults);
+        let webhooks = manager.served_webhooks();
         tokio::spawn(manager.run_embedded());
+        webhooks
     }
 
     pub fn create<K: Resource<DynamicType = ()>>(&self, mut object: Value) {

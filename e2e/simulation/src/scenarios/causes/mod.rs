@@ -3,6 +3,7 @@
 
 mod case;
 mod cluster;
+mod identity;
 mod ipam;
 mod machine;
 mod pool;
@@ -31,7 +32,11 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "causes",
     size: RunSize { calls: 300, events: 200, duration: Duration::from_secs(300), instances: 2 },
-    worlds: (cluster::CASES.len() + machine::CASES.len() + ipam::CASES.len() + pool::CASES.len()) as u64,
+    worlds: (cluster::CASES.len()
+        + machine::CASES.len()
+        + ipam::CASES.len()
+        + pool::CASES.len()
+        + identity::CASES.len()) as u64,
     effects: Vec::new,
     mistakes: Vec::new,
     run: |world| run(world).boxed(),
@@ -43,7 +48,7 @@ const STUCK: Duration = Duration::from_secs(18 * 60);
 const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 fn cases() -> impl Iterator<Item = &'static Case> {
-    [cluster::CASES, machine::CASES, ipam::CASES, pool::CASES].into_iter().flatten()
+    [cluster::CASES, machine::CASES, ipam::CASES, pool::CASES, identity::CASES].into_iter().flatten()
 }
 
 async fn run(mut world: World) -> Result<(), Violation> {

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use cluster_api::conditions::ConditionUpdate;
 use dcs_proto::{MachineError, error::Reason, v1};
 use kube::ResourceExt;
-use manager::{ReconcileError, fault};
+use manager::{ObjectKey, ReconcileError, fault};
 use serde_json::{Value, json};
 
 use super::{ClusterContext, ClusterReconciler, SiteState, decide};
 use crate::{
-    api::{self, CLUSTER_FINALIZER, DCSCluster, condition_types},
+    api::{self, CLUSTER_FINALIZER, DCSCluster, DCSClusterIdentity, condition_types},
     controllers::secrets::PROTECTED,
     records::rules::{Role, RuleKey, TAKEN_OVER, control_plane_rule, default_name},
     site::{Site, credentials::LoginBackoff},
@@ -40,8 +40,8 @@ impl ClusterReconciler {
         let mut patch = if infra.spec.control_plane_endpoint.is_none() { endpoint_patch(infra) } else { json!({}) };
         let finalizers = infra.finalizers().iter().map(String::as_str).chain([CLUSTER_FINALIZER]);
         patch["metadata"]["finalizers"] = finalizers.collect();
-        if !infra.annotations().contains_key(PROTECTED) {
-            patch["metadata"]["annotations"] = json!({PROTECTED: infra.spec.credential_secret_ref.name});
+        if let Some(secret) = infra.spec.secret_name().filter(|_| !infra.annotations().contains_key(PROTECTED)) {
+            patch["metadata"]["annotations"] = json!({PROTECTED: secret});
         }
         fault::around("cluster-add-finalizer", self.writer.merge(infra, patch)).await.map(drop)
     }
@@ -76,13 +76,15 @@ impl ClusterReconciler {
     }
 
     /// Records the time before which the adapter must not log in again. The record is deleted after a successful login.
+    /// The clusters of an identity share its record.
     pub(super) async fn record_backoff(
         &self,
         context: &ClusterContext,
         site: &Site,
         refused: Option<&MachineError>,
     ) -> Result<(), ReconcileError> {
-        let recorded = LoginBackoff::from_cluster(&context.infra);
+        let recorded =
+            LoginBackoff::recorded(site.identity().map_or(&context.infra.metadata, |identity| &identity.metadata));
         let desired = match refused {
             None => None,
             Some(error) if matches!(error.reason, Reason::Credentials | Reason::LockedOut) => {
@@ -100,6 +102,11 @@ impl ClusterReconciler {
             return Ok(());
         }
         let patch = json!({"metadata": {"annotations": LoginBackoff::annotations_patch(desired.as_ref())?}});
+        if let Some(identity) = site.identity() {
+            let key = ObjectKey::of(&**identity);
+            let written = self.writer.merge_unchecked::<DCSClusterIdentity>(&key, &patch);
+            return fault::around("cluster-record-silence", written).await.map(drop);
+        }
         fault::around("cluster-record-silence", self.writer.merge(&*context.infra, patch)).await.map(drop)
     }
 

@@ -8,7 +8,6 @@ use cluster_api::{
 };
 use dcs_proto::{
     MachineError,
-    credentials::CredentialsError,
     error::{Reason, STALE_PASSWORD},
     v1,
 };
@@ -23,6 +22,7 @@ use crate::{
         settle_conditions, stalled,
     },
     records::rules::Role,
+    site::{AccessError, credentials::describe_secret},
 };
 
 manager::event_reasons! {
@@ -33,8 +33,8 @@ manager::event_reasons! {
 /// Result of a login.
 #[derive(Clone, Debug)]
 pub(super) enum LoginResult {
-    /// The credentials Secret is missing or invalid.
-    InvalidCredentials(CredentialsError),
+    /// The credentials Secret is missing or invalid, or the cluster may not use its identity.
+    InvalidCredentials(AccessError),
     /// The site accepted the login.
     Accepted(v1::Site),
     /// The login was refused, or the site is unavailable.
@@ -107,7 +107,7 @@ pub(super) fn expiring(
         .filter(|validity| crypto::pki::ends_soon(**validity, WARNING_DAYS, now))
         .map(|(_, end)| end)
         .min()?;
-    let (secret, date) = (&infra.spec.credential_secret_ref.name, end.strftime("%Y-%m-%d"));
+    let (secret, date) = (describe_secret(&infra.spec), end.strftime("%Y-%m-%d"));
     let message =
         format!("a certificate in caBundle of Secret {secret} expires on {date}: replace it with its successor");
     Some(ConditionUpdate::new(EXPIRING, true, "Expiring", message))
@@ -198,6 +198,7 @@ mod tests {
     use rstest::rstest;
 
     use cluster_api::labels;
+    use dcs_proto::credentials::CredentialsError;
 
     use super::*;
     use crate::controllers::infra::is_external;
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[rstest]
-    #[case(LoginResult::InvalidCredentials(CredentialsError::NotFound("login".into())), Status::False, "CredentialsMissing")]
+    #[case(LoginResult::InvalidCredentials(CredentialsError::NotFound("login".into()).into()), Status::False, "CredentialsMissing")]
     #[case(LoginResult::Accepted(v1::Site { status: "normal".into(), ..v1::Site::default() }), Status::True, "Accepted")]
     #[case(LoginResult::Accepted(v1::Site { status: "fault".into(), ..v1::Site::default() }), Status::Unknown, "SiteNotNormal")]
     #[case(no(Reason::Credentials), Status::False, "CredentialsInvalid")]

@@ -11,7 +11,7 @@ use dcs_proto::{MachineError, v1};
 use super::{ClusterContext, ClusterReconciler, rule::RETRY_DELAY};
 use crate::{
     api::{cluster::ComputeClusterReference, condition_types},
-    site::Site,
+    site::{Site, limits::LimitCheck},
 };
 
 /// Type of the condition that reports whether the compute clusters are usable.
@@ -33,7 +33,8 @@ impl ClusterReconciler {
         if selected.is_empty() {
             return FailureDomains::default();
         }
-        let (mut domains, condition) = evaluate(selected, site.compute_clusters().await);
+        let limits = site.identity().and_then(|identity| LimitCheck::new(identity));
+        let (mut domains, condition) = evaluate(selected, limits, site.compute_clusters().await);
         if condition.status == Status::False {
             self.emit_warning(context, "ReadingFailureDomains", &condition.reason, &condition.message).await;
         }
@@ -54,6 +55,7 @@ pub(super) fn current(context: &ClusterContext) -> Vec<FailureDomain> {
 /// Returns the usable failure domains, and a condition that names the others.
 fn evaluate(
     selected: &[ComputeClusterReference],
+    mut limits: Option<LimitCheck<'_>>,
     found: Result<Vec<v1::ComputeCluster>, MachineError>,
 ) -> (Vec<FailureDomain>, ConditionUpdate) {
     let found = match found {
@@ -66,6 +68,13 @@ fn evaluate(
     let (mut domains, mut problems) = (Vec::new(), Vec::new());
     for (index, reference) in selected.iter().enumerate() {
         let name = &reference.name;
+        if let Some(limits) = &mut limits {
+            limits.compute_cluster(&format!("spec.failureDomains[{index}]"), name);
+            if let Err(message) = limits.take_result() {
+                problems.push(("NotAllowedByIdentity", message));
+                continue;
+            }
+        }
         match found.iter().find(|cluster| cluster.name == *name) {
             Some(cluster) if cluster.usable_hosts > 0 => domains.push(FailureDomain {
                 name: name.clone(),
@@ -129,7 +138,7 @@ mod tests {
         let selected =
             [reference("a", None), reference("b", Some(false)), reference("off", None), reference("missing", None)];
         let site = || Ok(vec![cluster("other", 3), cluster("off", 0), cluster("b", 1), cluster("a", 3)]);
-        let (domains, condition) = evaluate(&selected, site());
+        let (domains, condition) = evaluate(&selected, None, site());
         let offered: Vec<_> = domains.iter().map(|domain| (domain.name.as_str(), domain.control_plane)).collect();
         assert_eq!(offered, [("a", Some(true)), ("b", Some(false))]);
         let attributes = [("cpu", "288"), ("hosts", "3"), ("memory", "1572864Mi")];
@@ -140,8 +149,8 @@ mod tests {
         {
             assert!(condition.message.contains(part), "{}", condition.message);
         }
-        assert_eq!(evaluate(&selected[..2], site()).1.status, Status::True);
-        let unreachable = evaluate(&selected, Err(MachineError::new(Reason::Unreachable, "no response"))).1;
+        assert_eq!(evaluate(&selected[..2], None, site()).1.status, Status::True);
+        let unreachable = evaluate(&selected, None, Err(MachineError::new(Reason::Unreachable, "no response"))).1;
         assert_eq!((unreachable.status, unreachable.message.as_str()), (Status::Unknown, "no response"));
     }
 }

@@ -11,7 +11,7 @@ use manager::{ObjectKey, ReconcileError, secrets::text};
 use super::{ClusterContext, ClusterReconciler, decide::LoginResult};
 use crate::{
     api::{DCSCluster, cluster::ControlPlaneHAMember},
-    site::{Purpose, Site},
+    site::{Purpose, Site, credentials::describe_secret},
 };
 
 impl ClusterReconciler {
@@ -33,7 +33,8 @@ impl ClusterReconciler {
         &self,
         context: &ClusterContext,
     ) -> Result<Vec<(Timestamp, Timestamp)>, ReconcileError> {
-        let secret = self.secrets.get(&context.key.with_name(&context.infra.spec.credential_secret_ref.name)).await?;
+        let Ok(access) = self.caches.identities.access(&context.infra) else { return Ok(Vec::new()) };
+        let secret = self.secrets.get(&access.secret).await?;
         Ok(secret.map(|secret| crypto::pki::validities(&text(&secret, "caBundle"))).unwrap_or_default())
     }
 
@@ -48,7 +49,7 @@ impl ClusterReconciler {
         };
         let result = match site.properties().await {
             Ok(properties) => LoginResult::Accepted(properties),
-            Err(error) => LoginResult::Refused { error, secret: context.infra.spec.credential_secret_ref.name.clone() },
+            Err(error) => LoginResult::Refused { error, secret: describe_secret(&context.infra.spec) },
         };
         Ok((result, Some(site)))
     }

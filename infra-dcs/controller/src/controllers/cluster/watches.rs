@@ -1,26 +1,44 @@
 //! Adds the controller to the manager, and maps changes of other objects to `DCSCluster`s.
 
 use cluster_api::labels;
+use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
 use manager::{Manager, ObjectKey};
 
 use super::{ClusterReconciler, rule};
 use crate::{
-    api::{DCSCluster, DCSIpHostnamePool, DCSMachine},
-    caches::{self, Caches},
+    api::{DCSCluster, DCSClusterIdentity, DCSIpHostnamePool, DCSMachine},
+    caches::Caches,
     controllers::{disks, infra::map_cluster},
     site::FairReconciler,
 };
 
 /// Adds the controller to the manager.
 pub fn register(manager: &mut Manager, caches: &Caches, reconciler: ClusterReconciler, workers: usize) {
-    let infras = caches.infras.clone();
-    let site_of = move |key: &ObjectKey| infras.get(key).map(|infra| caches::site_of(&infra));
+    let known = caches.clone();
+    let site_of = move |key: &ObjectKey| known.infras.get(key).map(|infra| known.site_of_infra(&infra));
     FairReconciler::new("dcscluster", reconciler, workers, site_of)
         .register(manager, &caches.infras)
         .watches(&caches.clusters, map_cluster)
+        .watches(&caches.identities.objects, caches.mapping(map_identity))
+        .watches(&caches.identities.namespaces, caches.mapping(map_namespace))
         .watches(&caches.machines, caches.mapping(map_machine))
         .watches(&caches.pools, caches.mapping(map_pool));
+}
+
+/// Maps an identity to the `DCSCluster`s that name it when it was created, changed or deleted.
+fn map_identity(caches: &Caches, old: Option<&DCSClusterIdentity>, new: Option<&DCSClusterIdentity>) -> Vec<ObjectKey> {
+    let facts = |identity: &DCSClusterIdentity| (identity.spec.clone(), identity.metadata.deletion_timestamp.is_some());
+    let Some(identity) = new.or(old).filter(|_| old.map(facts) != new.map(facts)) else { return Vec::new() };
+    caches.infras_of_identity(&identity.name_any()).iter().map(|infra| ObjectKey::of(&**infra)).collect()
+}
+
+/// Maps a namespace to its `DCSCluster`s with an identity when its labels have changed.
+fn map_namespace(caches: &Caches, old: Option<&Namespace>, new: Option<&Namespace>) -> Vec<ObjectKey> {
+    let Some(namespace) = new.filter(|new| old.is_none_or(|old| old.labels() != new.labels())) else {
+        return Vec::new();
+    };
+    caches.infras_with_identity_in(&namespace.name_any()).iter().map(|infra| ObjectKey::of(&**infra)).collect()
 }
 
 /// Maps a machine to its `DCSCluster` when the members of a DRS rule may have changed.

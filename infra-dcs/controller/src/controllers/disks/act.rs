@@ -8,6 +8,7 @@ use serde_json::json;
 use super::{
     DiskReconciler, Planned,
     decide::Call,
+    limits,
     observe::{Disk, Readings},
     outcome::{Answer, after_call},
 };
@@ -97,7 +98,10 @@ impl DiskReconciler {
         for Planned { disk, plan } in planned {
             let (Some(call), Some(infra), Some(recorded)) = (&plan.call, &disk.infra, &plan.record) else { continue };
             let Some(Ok(site)) = readings.sites.get(&infra.name_any()) else { continue };
-            let answer = self.call(site, disk, call).await?;
+            let answer = match limits::check(site, &pool, disk, call) {
+                Ok(()) => self.call(site, disk, call).await?,
+                Err(refusal) => Err(refusal),
+            };
             after.insert(disk.key.clone(), after_call(recorded, call, &answer, self.clock.now()));
         }
         if after != before {

@@ -21,6 +21,7 @@
 
 mod act;
 pub mod decide;
+mod limits;
 mod observe;
 mod outcome;
 pub mod readiness;

@@ -9,7 +9,7 @@ use manager::ObjectKey;
 
 use crate::{
     api::{DCSCluster, DCSMachine, cluster::virtual_address},
-    caches::{self, Caches},
+    caches::Caches,
     records::{
         ip_claims,
         machine::MachineRecord,
@@ -60,7 +60,7 @@ impl Caches {
         };
         let holds = |other: &DCSMachine| {
             let are_neighbours = other.namespace() == machine.namespace()
-                && self.site_of(other).is_none_or(|site| site == caches::site_of(infra));
+                && self.site_of(other).is_none_or(|site| site == self.site_of_infra(infra));
             let is_same = |its: &Nic| its.address == nic.address && share_network(nic, its, are_neighbours);
             // The pool decides who holds its own entries.
             entry(other) != entry(machine) && has_begun(other) && nics(other).iter().any(is_same)
@@ -73,7 +73,7 @@ impl Caches {
     fn cluster_with(&self, nic: &Nic, infra: &DCSCluster, is_served: bool) -> Option<String> {
         let holds = |other: &DCSCluster| {
             let are_neighbours =
-                other.namespace() == infra.namespace() && caches::site_of(other) == caches::site_of(infra);
+                other.namespace() == infra.namespace() && self.site_of_infra(other) == self.site_of_infra(infra);
             let cluster = self.cluster_of(other).map(|cluster| ObjectKey::of(&*cluster));
             let mut servers = cluster.map(|cluster| self.machines_of_cluster(&cluster)).unwrap_or_default();
             servers.retain(|machine| machine.labels().contains_key(labels::CONTROL_PLANE) && has_begun(machine));

@@ -35,6 +35,7 @@ use manager::{
     clock::Clock, random::Random, secrets::SecretCache,
 };
 
+use act::CheckedPlacements;
 pub use act::EFFECTS;
 use decide::{Plan, Step};
 pub use decide::{duplicate_ip, protects_address};
@@ -62,6 +63,7 @@ pub struct MachineReconciler {
     management: Arc<ManagementCluster>,
     defaults: Defaults,
     vm_cache: VmCache,
+    placements: CheckedPlacements,
     pool_changes: PoolChanges,
     status_delay: StatusDelay,
 }
@@ -130,6 +132,7 @@ impl MachineReconciler {
             management: Arc::clone(management),
             defaults,
             vm_cache: VmCache::default(),
+            placements: CheckedPlacements::default(),
             pool_changes: pool_changes.clone(),
             status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
         }

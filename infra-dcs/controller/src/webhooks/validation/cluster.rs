@@ -44,8 +44,9 @@ fn cluster_alone(new: &DCSCluster) -> Errors {
 /// Validates the fields that clusters and cluster templates have in common.
 fn cluster_spec(spec: &DCSClusterSpec, path: &str, errors: &mut Errors) {
     let balancer = &spec.control_plane_load_balancer;
-    if spec.credential_secret_ref.name.is_empty() {
-        errors.add(format!("{path}.credentialSecretRef.name"), "must name the Secret with the site's credentials");
+    if spec.secret_name().is_none() && spec.identity_name().is_none() {
+        let message = "must name the Secret with the site's credentials, unless identityRef names an identity";
+        errors.add(format!("{path}.credentialSecretRef.name"), message);
     }
     if spec.network_type != "kube-ovn" {
         let message = format!(

@@ -6,7 +6,7 @@ mod machine;
 mod pool;
 mod pool_reference;
 mod pool_update;
-mod ratchet;
+pub(super) mod ratchet;
 pub mod related_objects;
 mod remediation;
 

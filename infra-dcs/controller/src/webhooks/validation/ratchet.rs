@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Returns the errors that an update introduces. An error is not new if the stored object has the same error in the
 /// same field with the same value. Items of lists may have moved.
-pub(super) fn added<K: Serialize>(
+pub fn added<K: Serialize>(
     errors: Vec<FieldError>,
     new: &K,
     old: &K,

@@ -21,7 +21,7 @@ use crate::{
         },
     },
     records::disks::DiskRecords,
-    site::{Purpose, Site},
+    site::{AccessError, Purpose, Site},
 };
 
 /// Data read from the sites during one reconcile, so that each object is read once.
@@ -140,7 +140,7 @@ impl DiskReconciler {
         let site = self.sites.of_cluster(infra, &self.secrets, Purpose::Read).await?.map_err(|error| {
             let refused = MachineError::new(Reason::Credentials, error.to_string());
             match error {
-                CredentialsError::NotFound(secret) => refused.about(CREDENTIALS, secret),
+                AccessError::Credentials(CredentialsError::NotFound(secret)) => refused.about(CREDENTIALS, secret),
                 _ => refused,
             }
         });

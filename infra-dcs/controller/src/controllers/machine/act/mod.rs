@@ -5,6 +5,7 @@ mod address_claim;
 mod boot_data;
 mod boot_media;
 mod encryption_key;
+mod limits;
 mod vm;
 
 use std::time::Duration;
@@ -16,6 +17,7 @@ use kube::ResourceExt;
 use manager::{ErrorCategory, ObjectKey, ReconcileError, fault};
 use serde_json::{Value, json};
 
+pub(super) use self::limits::CheckedPlacements;
 use super::{
     MachineContext, MachineReconciler,
     decide::{Blocked, Step},
@@ -155,7 +157,7 @@ impl MachineReconciler {
             Ok(site) => site,
             Err(blocked) => return Ok(Some(blocked)),
         };
-        match step {
+        match self.placements.require(context, &site, step) {
             Step::ResolvePlacement => self.resolve(context, &site).await,
             Step::UploadMedia(vm) => self.upload_media(context, &site, &vm).await,
             Step::CreateVm => self.create(context, &site).await,

@@ -35,8 +35,7 @@ impl MachineReconciler {
         if context.record.attempt.is_some() && !found.warnings.is_empty() {
             self.emit_warning(context, "Placing", events::DATASTORE_ALMOST_FULL, &found.warnings.join("; ")).await;
         }
-        match (request::to_placement(&context.machine.spec, context.failure_domain(), &found), &context.record.attempt)
-        {
+        match (self.placements.check(context, site, &found).await, &context.record.attempt) {
             (Err((reason, message)), Some(attempt)) => self.retry(context, attempt, reason, message).await,
             (Err((reason, message)), None) => Ok(Some(blocked(condition_types::PROVISIONED, reason, message))),
             (Ok(placement), Some(_)) => {

@@ -1,0 +1,39 @@
+//! Faults of a cluster that uses a `DCSClusterIdentity`.
+
+use serde_json::{Value, json};
+
+use super::{case::Case, story::Story};
+use crate::{
+    journal::Done,
+    kinds::{DCS_CLUSTER, DCS_IDENTITY, DCS_MACHINE},
+};
+
+pub(super) const CASES: &[Case] = &[
+    Case::anytime(DCS_CLUSTER, "IdentityNotFound", refer_to_identity, |story, _| set_identity(story, json!({}))),
+    Case::anytime(
+        DCS_CLUSTER,
+        "NamespaceNotAllowed",
+        |story| set_identity(story, json!({"allowedNamespaces": null})).is_ok() && refer_to_identity(story),
+        |story, _| set_identity(story, json!({"allowedNamespaces": {"selector": {}}})),
+    ),
+    Case::new_machine(
+        DCS_MACHINE,
+        "NotAllowedByIdentity",
+        |story| set_identity(story, json!({"limits": {"maxCPUs": 2}})).is_ok() && refer_to_identity(story),
+        |story, _| set_identity(story, json!({"limits": {"maxCPUs": 4}})),
+    ),
+];
+
+fn refer_to_identity(story: &Story<'_>) -> bool {
+    story.change(DCS_CLUSTER, "c", json!({"identityRef": {"name": "team"}}))
+}
+
+/// Creates an identity for all namespaces unless it exists, and merges a patch into its spec.
+#[allow(clippy::unnecessary_wraps, reason = "it is a cure")]
+fn set_identity(story: &Story<'_>, patch: Value) -> Done {
+    let store = story.store().within("");
+    let spec = json!({"secretName": "login", "site": "site-1", "allowedNamespaces": {"selector": {}}});
+    store.create(DCS_IDENTITY, json!({"metadata": {"name": "team"}, "spec": spec}));
+    store.merge(DCS_IDENTITY, "team", json!({"spec": patch}));
+    Ok(())
+}
