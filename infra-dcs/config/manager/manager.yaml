@@ -19,6 +19,8 @@ spec:
     spec:
       # Variables of Services could collide with those of settings.
       enableServiceLinks: false
+      # Only the manager mounts the token. The adapter calls endpoints that users name, and needs none.
+      automountServiceAccountToken: false
       containers:
       - name: manager
         image: registry.invalid/basalt-dcs-controller:v0.1.0
@@ -83,6 +85,9 @@ spec:
           readOnly: true
         - name: socket
           mountPath: /run/basalt
+        - name: token
+          mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+          readOnly: true
       - name: adapter
         image: registry.invalid/basalt-dcs-adapter:v0.1.0
         args:
@@ -128,3 +133,19 @@ spec:
       - name: socket
         emptyDir:
           medium: Memory
+      # The volume that Kubernetes would add.
+      - name: token
+        projected:
+          sources:
+          - serviceAccountToken:
+              path: token
+              expirationSeconds: 3607
+          - configMap:
+              name: kube-root-ca.crt
+              items:
+              - {key: ca.crt, path: ca.crt}
+          - downwardAPI:
+              items:
+              - path: namespace
+                fieldRef:
+                  fieldPath: metadata.namespace

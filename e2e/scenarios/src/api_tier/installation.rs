@@ -90,5 +90,25 @@ async fn has_options(server: &Server<'_>, objects: &[Value], kind: &str, source:
     let mount = named(&list(&named(&list(&pod["containers"]), "adapter")?["volumeMounts"]), "media-share")?;
     let volume = named(&list(&pod["volumes"]), "media-share")?;
     ensure!(mount["mountPath"] == "/media" && volume[kind] == *source, "the adapter has {volume} at {mount}");
+    check_token(&pod)
+}
+
+/// Checks that the manager has the token of the service account, and the adapter does not.
+fn check_token(pod: &Value) -> Result<()> {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    ensure!(pod["automountServiceAccountToken"] == false, "Kubernetes mounts the token in all containers");
+    let mut tokens = list(&pod["volumes"]);
+    tokens
+        .retain(|volume| list(&volume["projected"]["sources"]).iter().any(|it| it["serviceAccountToken"].is_object()));
+    let mut mounted = Vec::new();
+    for container in list(&pod["containers"]) {
+        for mount in list(&container["volumeMounts"]) {
+            if tokens.iter().any(|volume| volume["name"] == mount["name"]) {
+                mounted.push(json!([container["name"], mount["mountPath"]]));
+            }
+        }
+    }
+    let expected = json!(["manager", "/var/run/secrets/kubernetes.io/serviceaccount"]);
+    ensure!(mounted == [expected], "the token is mounted at {mounted:?}");
     Ok(())
 }
