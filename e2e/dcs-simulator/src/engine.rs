@@ -307,7 +307,7 @@ impl Engine {
                 Bus::Ide => guest_platform::Bus::Ide,
             },
             serial: volume.uuid.clone(),
-            system: at.sequence == 1,
+            system: at.is_system_disk(),
         });
         let nics = (0_u32..).zip(&vm.nics).map(|(index, nic)| GuestNic {
             index,

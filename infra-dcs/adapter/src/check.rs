@@ -312,7 +312,12 @@ async fn port_groups(session: &Session) -> Result<Vec<Finding>, MachineError> {
 
 /// Checks the media share if the Secret has one, and the upload ports of the hosts otherwise.
 async fn boot_media(session: &Arc<Session>, upload_port: u16) -> Result<Vec<Finding>, MachineError> {
-    let Some(share) = &session.media_share else { return hosts(session, upload_port).await };
+    let Some(share) = &session.media_share else {
+        let message =
+            "are uploaded, which no real site has confirmed; set mediaShare in the Secret, unless --create passes";
+        let unconfirmed = Finding::new(Severity::Ok, "boot media", message);
+        return Ok([unconfirmed].into_iter().chain(hosts(session, upload_port).await?).collect());
+    };
     share::check(session).await?;
     let message = format!("written to {}; hosts read {}", session.media_directory.display(), share.address);
     Ok(vec![Finding::new(Severity::Ok, "boot media", message)])

@@ -13,6 +13,7 @@ use crate::{
     check,
     error::Error,
     import, orphans,
+    protection::Protection,
     server::{probe, serve},
     session::Sessions,
     vrm::{Rate, certificates},
@@ -114,6 +115,8 @@ struct Client {
     /// Directory where the share for boot media is mounted, for sites with the key mediaShare in their Secret
     #[arg(long, env = "MEDIA_DIRECTORY", default_value = "/media")]
     media_directory: PathBuf,
+    #[command(flatten)]
+    protection: Protection,
 }
 
 impl Client {
@@ -123,7 +126,7 @@ impl Client {
             None => String::new(),
         };
         let sessions = Sessions::new(bundle, self.insecure_skip_tls_verify, Rate::per_second(self.calls_per_second));
-        Ok(sessions.with_media_directory(self.media_directory.clone()))
+        Ok(sessions.with_media_directory(self.media_directory.clone()).with_protection(self.protection))
     }
 }
 

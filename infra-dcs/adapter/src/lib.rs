@@ -14,6 +14,7 @@ pub mod new_machines;
 pub mod orphans;
 mod output;
 pub mod profile;
+pub mod protection;
 pub mod secret;
 mod server;
 pub mod service;

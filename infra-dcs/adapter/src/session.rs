@@ -21,6 +21,7 @@ use crate::{
     metrics::MetricsRegistry,
     new_machines::NewMachines,
     profile::{Feature, Profile},
+    protection::Protection,
     task_tracker::TaskTracker,
     vrm::{
         Account, Rate, Trust, Vrm,
@@ -50,6 +51,8 @@ pub struct Session {
     pub media_share: Option<MediaShare>,
     /// Directory where media shares are mounted.
     pub media_directory: PathBuf,
+    /// Settings of the adapter.
+    pub protection: Protection,
     /// Free space on datastores. Shared by all sessions at one address, regardless of the account.
     pub datastore_ranking: Arc<DatastoreRanking>,
     /// Profile of the site, if its Secret has one.
@@ -87,6 +90,7 @@ pub struct Sessions {
     rate: Rate,
     metrics: MetricsRegistry,
     media_directory: PathBuf,
+    protection: Protection,
     clients: Mutex<VecDeque<(Vec<u8>, Arc<Vrm>)>>,
     rankings: Mutex<VecDeque<(String, Arc<DatastoreRanking>)>>,
     open: Mutex<VecDeque<(String, Arc<Session>)>>,
@@ -98,7 +102,17 @@ impl Sessions {
     pub fn new(ca_file: String, insecure: bool, rate: Rate) -> Self {
         let (clients, rankings, open) = (Mutex::default(), Mutex::default(), Mutex::default());
         let metrics = MetricsRegistry::default();
-        Self { ca_file, insecure, rate, metrics, media_directory: PathBuf::new(), clients, rankings, open }
+        Self {
+            ca_file,
+            insecure,
+            rate,
+            metrics,
+            media_directory: PathBuf::new(),
+            protection: Protection::default(),
+            clients,
+            rankings,
+            open,
+        }
     }
 
     /// Returns the metrics of all sites in the `OpenMetrics` text format.
@@ -119,12 +133,22 @@ impl Sessions {
         Self { media_directory, ..self }
     }
 
+    /// Sets how credentials and data are protected.
+    #[must_use]
+    pub fn with_protection(self, protection: Protection) -> Self {
+        Self { protection, ..self }
+    }
+
     /// Opens a session. Logs in unless another session of the same account already did.
     pub async fn open(&self, request: OpenSessionRequest) -> Result<(String, Arc<Session>), MachineError> {
         for (field, value) in [("endpoint", &request.endpoint), ("user", &request.user), ("key", &request.key)] {
             if value.is_empty() {
                 return Err(MachineError::new(Reason::Invalid, format!("{field}: must not be empty")));
             }
+        }
+        if self.protection.require_tls && plain_address(&request.endpoint).is_some() {
+            let message = "endpoint: must begin with https://, because the adapter runs with --require-tls";
+            return Err(MachineError::new(Reason::Invalid, message));
         }
         let profile = Profile::parse(&request.profile)?;
         let vrm = self.client(&request)?;
@@ -147,6 +171,7 @@ impl Sessions {
             new_machines: NewMachines::default(),
             media_share: request.media_share.filter(|share| !share.address.is_empty()),
             media_directory: self.media_directory.clone(),
+            protection: self.protection,
             datastore_ranking: self.datastore_ranking(&request.endpoint),
             profile,
             refused: Mutex::default(),
@@ -194,6 +219,7 @@ impl Sessions {
             ca_bundle: request.ca_bundle.clone(),
             ca_file: self.ca_file.clone(),
             insecure: self.skips_verification(request),
+            require_tls: self.protection.require_tls,
         };
         // A changed password leads to another client, and so to a new backoff.
         let parts = [&request.endpoint, &request.user, &request.key, user_type.as_str_name(), &trust.ca_bundle];

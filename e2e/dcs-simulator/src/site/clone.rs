@@ -251,7 +251,7 @@ impl Site {
         let planned: Vec<_> = requested.iter().map(plan).collect::<Result<_>>()?;
         let (mut sequences, mut volumes) = (BTreeSet::new(), BTreeSet::new());
         for (volume, at) in &planned {
-            if !at.bus.has_slot(at.sequence, self.policy.release) || !sequences.insert(at.sequence) {
+            if !at.bus.has_slot(at.sequence, &self.policy) || !sequences.insert(at.sequence) {
                 return Err(codes::SLOT_TAKEN.because(format!("sequenceNum {}", at.sequence)));
             }
             if volume.id != 0 && !volumes.insert(volume.id) {
@@ -281,7 +281,7 @@ impl Site {
             }
             None => self.plan_volume(original.map(|(volume, _)| *volume), disk)?,
         };
-        Ok((volume, Attachment { vm: 0, sequence, bus, done: true }))
+        Ok((volume, Attachment { vm: 0, sequence, bus, done: true, added: false }))
     }
 
     fn plan_volume(&self, original: Option<&Volume>, disk: &DiskRequest) -> Result<Volume> {

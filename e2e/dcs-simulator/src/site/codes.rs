@@ -84,6 +84,7 @@ codes! {
     GONE = 10_000_008 "The object does not exist or is in conflict.";
     SITE_NOT_FOUND = 10_000_020 "The site does not exist.";
     VERSION = 10_000_022 "The interface version is missing or not supported.";
+    CHANGE_PASSWORD = 10_000_041 "Change the password.";
     INTERNAL = 11_000_000 "An internal error occurred.";
 
     BAD_PASSWORD = 10_100_103 "The user name or password is wrong.";
@@ -186,7 +187,9 @@ codes! {
     THIN_REQUIRED = 10_420_066 "The datastore supports thin volumes only.";
     LAZY_ZEROED_UNSUPPORTED = 10_420_069 "The storage type does not support lazily zeroed volumes.";
     VOLUME_TYPE = 10_420_071 "The type of the volume does not allow the operation.";
+    THICK_ON_NAS = 10_420_077 "A thick disk on NAS cannot be expanded while its VM is running.";
     VOLUME_BOUND_EXPAND = 10_420_142 "The volume is attached to a VM; expand it there.";
+    EXPANDED_OFFLINE = 10_420_181 "The disk was expanded. The VM sees it after it was stopped and started.";
     SWITCH_NOT_FOUND = 10_540_010 "The distributed switch does not exist.";
     PORT_GROUP_NOT_FOUND = 10_540_108 "The port group does not exist.";
 

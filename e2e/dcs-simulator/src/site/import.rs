@@ -21,6 +21,9 @@ pub const OS_VERSIONS: [(&str, u64, &str); 4] = [
     ("windows", 202, "Other Windows(64 bit)"),
 ];
 
+/// ID of the operating system with which this site neither attaches nor detaches the disks of running VMs.
+const WITHOUT_HOT_PLUG: u64 = 301;
+
 /// Location of a descriptor, in the bodies of both calls.
 #[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -54,6 +57,12 @@ struct OsOptions {
 }
 
 impl Site {
+    /// Returns whether disks can be attached to and detached from running VMs with an operating system.
+    pub fn hot_plug(&self, os_version: Option<u64>) -> (bool, bool) {
+        let is_able = os_version != Some(WITHOUT_HOT_PLUG);
+        (is_able && self.policy.disk_hot_plug, is_able && self.policy.disk_hot_unplug)
+    }
+
     /// Returns the file of a descriptor on a share.
     pub fn descriptor_file(&self, source: &Source) -> Result<PathBuf> {
         let Source { protocol, url, username, password } = source.clone();
@@ -116,6 +125,7 @@ impl Site {
                 disk_image: descriptor.disks.first().map(|disk| file.with_file_name(&disk.file)),
                 firmware: config.properties.boot_firmware.unwrap_or_default(),
                 cdrom: descriptor.cdrom,
+                os_version: Some(os_options.os_version),
             },
             cluster,
             cpus,

@@ -8,14 +8,14 @@ impl Site {
     /// Returns a description of each violated invariant.
     pub fn violations(&self) -> Vec<String> {
         let mut found = vec![];
-        let mut slots: BTreeSet<(u64, u32)> = BTreeSet::new();
+        let mut slots = BTreeSet::new();
         for volume in self.volumes.values() {
             if let Some(at) = volume.attachment {
                 if !self.vms.contains_key(&at.vm) {
                     found.push(format!("volume {} is attached to {}, which does not exist", volume.id, VmId(at.vm)));
                 }
-                if !slots.insert((at.vm, at.sequence)) {
-                    found.push(format!("{} has two disks with sequence number {}", VmId(at.vm), at.sequence));
+                if !slots.insert((at.vm, at.bus, at.sequence)) {
+                    found.push(format!("{} has two disks in slot {} of {}", VmId(at.vm), at.sequence, at.bus));
                 }
             }
             if let Some(task) = volume.task

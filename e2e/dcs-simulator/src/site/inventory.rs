@@ -341,7 +341,7 @@ impl Site {
             name: name.clone(),
             is_template: true,
             image: name.clone(),
-            hardware: Hardware { disk_image, firmware, cdrom },
+            hardware: Hardware { disk_image, firmware, cdrom, os_version: None },
             cluster,
             status: VmStatus::Stopped,
             cpus,
@@ -359,7 +359,7 @@ impl Site {
                 thin,
                 persistent: true,
                 status: VolumeStatus::Use,
-                attachment: Some(Attachment { vm: id, sequence, bus, done: true }),
+                attachment: Some(Attachment { vm: id, sequence, bus, done: true, added: false }),
                 ..Volume::default()
             });
         }

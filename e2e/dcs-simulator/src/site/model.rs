@@ -10,7 +10,11 @@ use std::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Result, cdrom, codes, drs, policy::Release, tasks::TaskStatus};
+use super::{
+    Result, cdrom, codes, drs,
+    policy::{Policy, Release},
+    tasks::TaskStatus,
+};
 
 /// Implements `Display` with the names in VRM's API, which are also those of the saved state.
 macro_rules! display_serialized {
@@ -225,11 +229,14 @@ pub struct Hardware {
     pub firmware: Firmware,
     /// Whether there is a CD-ROM drive.
     pub cdrom: bool,
+    /// ID of the operating system, if an import has set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub os_version: Option<u64>,
 }
 
 impl Default for Hardware {
     fn default() -> Self {
-        Self { disk_image: None, firmware: Firmware::Bios, cdrom: true }
+        Self { disk_image: None, firmware: Firmware::Bios, cdrom: true, os_version: None }
     }
 }
 
@@ -297,13 +304,14 @@ impl Bus {
     }
 
     /// Whether a disk can have this sequence number. Since release 8, the CD-ROM drive has number 3 on the IDE bus.
-    pub(crate) fn has_slot(self, sequence: u32, release: Release) -> bool {
-        let is_drive = self == Self::Ide && sequence == 3 && release == Release::Fc881;
-        (1..=self.max_sequence(release)).contains(&sequence) && !is_drive
+    pub(crate) fn has_slot(self, sequence: u32, policy: &Policy) -> bool {
+        let is_drive = self == Self::Ide && sequence == 3 && policy.release == Release::Fc881;
+        (1..=self.max_sequence(policy)).contains(&sequence) && !is_drive
     }
 
-    pub(crate) fn max_sequence(self, release: Release) -> u32 {
-        match (self, release) {
+    pub(crate) fn max_sequence(self, policy: &Policy) -> u32 {
+        match (self, policy.release) {
+            (Self::Scsi, _) if policy.reference810 => 128,
             (Self::Virtio, Release::Fc881) => 25,
             (Self::Ide, Release::Fc881) => 3,
             _ => 60,
@@ -327,11 +335,20 @@ pub enum VolumeStatus {
 #[serde(rename_all = "camelCase")]
 pub struct Attachment {
     pub vm: u64,
-    /// Sequence number. The system disk has 1.
+    /// Sequence number on its bus. The system disk has 1.
     pub sequence: u32,
     pub bus: Bus,
     /// False while the attach task runs.
     pub done: bool,
+    /// Whether it was attached after the VM was created.
+    #[serde(default)]
+    pub added: bool,
+}
+
+impl Attachment {
+    pub fn is_system_disk(self) -> bool {
+        self.sequence == 1 && !self.added
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -17,6 +17,9 @@ pub enum Release {
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Policy {
     pub release: Release,
+    /// Whether the site follows the reference of release 8.10 where that differs: SCSI has 128 slots, and as in its
+    /// examples, port groups are listed as `portgroups` and the URI of a task lacks its first slash.
+    pub reference810: bool,
     /// Validity of tokens in milliseconds.
     pub token_validity_ms: u64,
     /// Whether each use extends the validity of a token.
@@ -37,6 +40,8 @@ pub struct Policy {
     pub disk_hot_plug: bool,
     /// Whether disks can be detached from running VMs.
     pub disk_hot_unplug: bool,
+    /// Whether running guests see the new size of an expanded disk.
+    pub disk_hot_expand: bool,
     /// Maximum number of VMs in a DRS rule.
     pub rule_max_vms: usize,
     /// Whether uploads can replace files.
@@ -53,6 +58,7 @@ impl Default for Policy {
     fn default() -> Self {
         Self {
             release: Release::Fc881,
+            reference810: false,
             token_validity_ms: 600_000,
             token_sliding: false,
             lock_threshold: 5,
@@ -63,6 +69,7 @@ impl Default for Policy {
             clone_takes_folder: true,
             disk_hot_plug: true,
             disk_hot_unplug: true,
+            disk_hot_expand: true,
             rule_max_vms: 8,
             upload_overwrites: false,
             task_retention_ms: 3_600_000,

@@ -25,6 +25,8 @@ pub enum Account {
     Normal,
     /// The password must be changed before the first login.
     MustChange,
+    /// The same, as a real site has answered it for a new interconnection user.
+    New,
     /// The password has expired.
     Expired,
     /// The password will expire soon. Logins return a warning.
@@ -139,6 +141,7 @@ impl Site {
         }
         let warning = match user.file.account {
             Account::MustChange => return codes::PASSWORD_MUST_CHANGE.refuse(),
+            Account::New => return codes::CHANGE_PASSWORD.refuse(),
             Account::Expired => return codes::PASSWORD_EXPIRED.refuse(),
             Account::ExpiresSoon => Some(codes::PASSWORD_EXPIRES_SOON.into()),
             _ => None,

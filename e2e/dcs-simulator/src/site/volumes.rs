@@ -171,9 +171,10 @@ impl Site {
             None => self.free_volume(volume.id)?,
         };
         let machine = self.idle(vm, "AttachVolume")?;
+        let (can_plug, _) = self.hot_plug(machine.hardware.os_version);
         match machine.status {
             VmStatus::Stopped => {}
-            VmStatus::Running if self.policy.disk_hot_plug => {}
+            VmStatus::Running if can_plug => {}
             VmStatus::Running => return codes::STOP_FIRST.refuse(),
             _ => return codes::RUNNING_OR_STOPPED.refuse(),
         }
@@ -181,17 +182,19 @@ impl Site {
             return codes::DATASTORE_NOT_CONNECTED.refuse();
         }
         let bus = Bus::parse(request.pci_type.as_deref(), release)?;
-        let used: Vec<u32> = self.disks_of(vm).iter().map(|(_, at)| at.sequence).collect();
-        let is_free = |sequence: &u32| bus.has_slot(*sequence, release) && !used.contains(sequence);
+        let used: Vec<u32> =
+            self.disks_of(vm).iter().filter(|(_, at)| at.bus == bus).map(|(_, at)| at.sequence).collect();
+        let is_free = |sequence: &u32| bus.has_slot(*sequence, &self.policy) && !used.contains(sequence);
         let sequence = match request.sequence_num {
             Some(requested) => Some(requested).filter(is_free),
-            None => (1..=bus.max_sequence(release)).find(is_free),
+            None => (1..=bus.max_sequence(&self.policy)).find(is_free),
         };
         let Some(sequence) = sequence else {
             return Err(codes::SLOT_TAKEN.because(format!("sequenceNum {:?}, {}", request.sequence_num, bus)));
         };
         let id = volume.id;
-        self.volumes.change(id, |volume| volume.attachment = Some(Attachment { vm, sequence, bus, done: false }));
+        self.volumes
+            .change(id, |volume| volume.attachment = Some(Attachment { vm, sequence, bus, done: false, added: true }));
         Ok(self.accept_vm(now, user, vm, Work::Attach { vm, volume: id }))
     }
 
@@ -202,12 +205,14 @@ impl Site {
         match volume.attachment {
             None => return codes::DETACHED_ALREADY.refuse(),
             Some(at) if at.vm != vm => return codes::NOT_ATTACHED.refuse(),
-            Some(at) if at.sequence == 1 => return codes::SYSTEM_DISK.refuse(),
+            Some(at) if at.is_system_disk() => return codes::SYSTEM_DISK.refuse(),
             Some(_) => {}
         }
-        match self.idle(vm, "DetachVolume")?.status {
+        let machine = self.idle(vm, "DetachVolume")?;
+        let (_, can_unplug) = self.hot_plug(machine.hardware.os_version);
+        match machine.status {
             VmStatus::Stopped => {}
-            VmStatus::Running if self.policy.disk_hot_unplug => {}
+            VmStatus::Running if can_unplug => {}
             VmStatus::Running => return codes::NO_HOT_UNPLUG.refuse(),
             _ => return codes::RUNNING_OR_STOPPED.refuse(),
         }
@@ -244,8 +249,16 @@ impl Site {
         {
             return codes::RUNNING_OR_STOPPED.refuse();
         }
+        let is_on_nas = self.datastores[&volume.datastore].storage_type.eq_ignore_ascii_case("NAS");
+        if is_on_nas && !volume.thin && self.is_running(vm) {
+            return codes::THICK_ON_NAS.refuse();
+        }
         self.volumes.change(id, |volume| volume.status = VolumeStatus::Resizing);
         Ok(self.accept_volume(now, user, id, Work::Expand { volume: id, vm, size_gb }))
+    }
+
+    fn is_running(&self, vm: Option<u64>) -> bool {
+        vm.and_then(|vm| self.vms.get(&vm)).is_some_and(|vm| vm.status == VmStatus::Running)
     }
 
     /// Ends a successful task of a volume.
@@ -255,6 +268,7 @@ impl Site {
             self.remove_volume(id);
             return self.succeed(now, task, None);
         }
+        let is_unseen = matches!(work, Work::Expand { vm, .. } if self.is_running(*vm) && !self.policy.disk_hot_expand);
         let effect = self.volumes.change(id, |volume| {
             match work {
                 Work::CreateVolume { .. } => volume.status = VolumeStatus::Use,
@@ -267,12 +281,12 @@ impl Site {
                 Work::CreateVolume { .. } | Work::Detach { blank: true, .. } => {
                     Some(Effect::BlankDisk { volume: id, bytes })
                 }
-                Work::Expand { vm, .. } => Some(Effect::SizeDisk { volume: id, bytes, vm: *vm }),
+                Work::Expand { vm, .. } => Some(Effect::SizeDisk { volume: id, bytes, vm: vm.filter(|_| !is_unseen) }),
                 _ => None,
             }
         });
         self.effects.extend(effect.flatten());
-        self.succeed(now, task, None);
+        if is_unseen { self.fail(now, task, codes::EXPANDED_OFFLINE) } else { self.succeed(now, task, None) }
     }
 }
 

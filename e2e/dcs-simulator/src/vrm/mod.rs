@@ -112,9 +112,13 @@ impl Caller {
         let (accepted, site) = self.change(|site, now, user| Ok((work(site, now, user)?, site.id.clone())))?;
         self.task.store(accepted.task, Ordering::Relaxed);
         let task = Entity::Task(accepted.task);
+        let mut uri = task.uri(&site);
+        if self.read(|site| Ok(site.policy.reference810))? {
+            uri.remove(0);
+        }
         Ok(Json(json!({
             "urn": accepted.entity.urn(&site), "uri": accepted.entity.uri(&site),
-            "taskUrn": task.urn(&site), "taskUri": task.uri(&site),
+            "taskUrn": task.urn(&site), "taskUri": uri,
         })))
     }
 }

@@ -31,6 +31,10 @@ async fn list_switches(caller: Caller, query: Query) -> Answer {
     })
 }
 
+fn list_key(site: &Site) -> &'static str {
+    if site.policy.reference810 { "portgroups" } else { "portGroups" }
+}
+
 fn view(site: &Site, group: &PortGroup) -> Value {
     let entity = Entity::PortGroup(group.switch, group.id);
     json!({
@@ -48,7 +52,7 @@ async fn list_port_groups(caller: Caller, Path((_, id)): Path<(String, u64)>, qu
                 && query.matches("portGroupName", &group.name)
                 && query.text("vlan").is_none_or(|vlan| group.vlan.to_string() == vlan)
         });
-        query.page("portGroups", found, usize::MAX, |group| view(site, group))
+        query.page(list_key(site), found, usize::MAX, |group| view(site, group))
     })
 }
 
@@ -62,6 +66,6 @@ async fn get_port_group(caller: Caller, Path((_, switch, id)): Path<(String, u64
 async fn list_all_port_groups(caller: Caller, query: Query) -> Answer {
     caller.read(|site| {
         let found = site.port_groups.values().filter(|group| query.matches("portGroupName", &group.name));
-        query.page("portGroups", found, usize::MAX, |group| view(site, group))
+        query.page(list_key(site), found, usize::MAX, |group| view(site, group))
     })
 }

@@ -7,7 +7,7 @@ use axum::{
     body::{Body, to_bytes},
     extract::{Path, Query, State},
     response::{IntoResponse, Response},
-    routing::put,
+    routing::{post, put},
 };
 use futures::StreamExt;
 use http::{HeaderMap, StatusCode, header};
@@ -19,7 +19,7 @@ use super::middleware;
 use crate::{
     engine::Engine,
     faults::Fault,
-    site::{VrmError, files::Ticket},
+    site::{VrmError, codes, files::Ticket},
 };
 
 /// Maximum size of a multipart form, which is read into memory.
@@ -28,8 +28,14 @@ const MAX_FORM: usize = 128 << 20;
 pub fn router(engine: Arc<Engine>) -> Router {
     Router::new()
         .route("/fileupload/{ticket}", put(upload).post(upload))
+        .route("/service/session", post(portal_login))
         .with_state(engine.clone())
         .layer(axum::middleware::from_fn_with_state((engine, "host"), middleware::handle))
+}
+
+/// At the address of VRM, this port is that of the web portal. It refuses every login to the API, without a text.
+async fn portal_login() -> Response {
+    (StatusCode::UNAUTHORIZED, Json(json!({"errorCode": codes::TOKEN.to_string()}))).into_response()
 }
 
 #[derive(Deserialize)]
@@ -86,7 +92,7 @@ fn add_file(engine: &Engine, ticket: &Ticket, partial: &FilePath) -> Result<u64,
             .and_then(|()| std::fs::rename(partial, engine.file_path(id)));
         if let Err(error) = moved {
             site.files.remove(&id);
-            return Err(crate::site::codes::INTERNAL.because(error.to_string()));
+            return Err(codes::INTERNAL.because(error.to_string()));
         }
         Ok(id)
     })

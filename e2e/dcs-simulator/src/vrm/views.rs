@@ -212,7 +212,8 @@ pub fn vm(site: &Site, of: &Vm, attaching: bool) -> Value {
         "vncAcessInfo": {"hostIp": host.map(|host| &host.ip), "vncPort": 5900, "vncPassword": null},
     });
     view["osOptions"] = json!({
-        "osType": "Linux", "osVersion": 10088, "guestOSName": "", "hostname": of.guest_hostname, "password": null,
+        "osType": "Linux", "osVersion": of.hardware.os_version.unwrap_or(10088),
+        "guestOSName": "", "hostname": of.guest_hostname, "password": null,
     });
     view["vmConfig"] = json!({
         "cpu": {

@@ -246,10 +246,11 @@ async fn set_properties(caller: Caller, Path((_, vm)): Path<(String, String)>, b
 async fn get_os_version(caller: Caller, Path((_, version)): Path<(String, String)>) -> Answer {
     caller.read(|site| {
         let version: u64 = version.parse().map_err(|_| codes::BAD_PARAMETER.because("osVersion"))?;
-        let (plug, unplug) = (site.policy.disk_hot_plug, site.policy.disk_hot_unplug);
+        let (plug, unplug) = site.hot_plug(Some(version));
         Ok(Json(json!({
             "osVersion": version, "supportDiskHotPlug": plug, "supportDiskHotUnPlug": unplug,
-            "supportDiskExpand": true, "supportVirtioBlk": true, "cpuQuantityLimit": 64, "memQuantityLimit": 1_048_576,
+            "supportDiskExpand": site.policy.disk_hot_expand,
+            "supportVirtioBlk": true, "cpuQuantityLimit": 64, "memQuantityLimit": 1_048_576,
         })))
     })
 }

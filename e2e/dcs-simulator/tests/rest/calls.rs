@@ -185,6 +185,8 @@ tests! {
     ignore_urns_of_tasks_with_other_parameters,
     start_and_stop_a_vm_with_a_medium,
     attach_expand_and_detach_a_volume,
+    number_the_slots_of_each_bus,
+    expand_the_disks_of_a_running_vm_by_storage_and_policy,
     create_clones_in_folders_and_move_them,
     reboot_pause_hibernate_and_resume_a_vm,
     change_a_vm_and_its_custom_properties,

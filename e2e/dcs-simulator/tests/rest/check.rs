@@ -3,7 +3,7 @@
 use std::{fs, num::NonZeroU32};
 
 use dcs_adapter::{
-    check::{Finding, Severity, TrialOptions, create},
+    check::{Finding, Severity, TrialOptions, create, findings},
     profile::{Feature, Profile},
     service::Service,
     session::Sessions,
@@ -18,6 +18,16 @@ use crate::client::Client;
 
 pub fn sessions() -> Sessions {
     Sessions::new(String::new(), false, Rate::per_second(NonZeroU32::new(100).unwrap()))
+}
+
+fn opening(client: &Client, settings: OpenSessionRequest) -> OpenSessionRequest {
+    OpenSessionRequest {
+        endpoint: format!("https://{}", client.simulator().address),
+        user: "basalt".into(),
+        key: "Basalt@12345".into(),
+        ca_bundle: fs::read_to_string(client.simulator().ca.as_ref().unwrap()).unwrap(),
+        ..settings
+    }
 }
 
 /// Runs a check, which must leave nothing at the site.
@@ -36,13 +46,7 @@ pub async fn run_with(
     fs::create_dir_all(&directory).unwrap();
     let volumes = client.control(Method::GET, "/volumes", Value::Null).await;
     let service = Service::new(sessions().with_media_directory(directory.clone()));
-    let request = OpenSessionRequest {
-        endpoint: format!("https://{}", client.simulator().address),
-        user: "basalt".into(),
-        key: "Basalt@12345".into(),
-        ca_bundle: fs::read_to_string(client.simulator().ca.as_ref().unwrap()).unwrap(),
-        ..settings
-    };
+    let request = opening(client, settings);
     let mut found: Vec<Finding> = Vec::new();
     let profile = create::run(&service, request, options, |finding| found.push(finding)).await;
     assert_eq!(count().await, vms, "the VM is deleted");
@@ -103,7 +107,8 @@ fn with(profile: &Profile) -> OpenSessionRequest {
 async fn reports_how_a_site_behaves() {
     let client = Client::on(SiteFile::built_in().unwrap()).await;
     for (is_able, clone, volume) in [(true, "together with", "is running"), (false, "after", "need a new machine")] {
-        let policy = json!({"cloneGrowsDisks": is_able, "cloneTakesFolder": is_able, "diskHotPlug": is_able});
+        let policy = json!({"cloneGrowsDisks": is_able, "cloneTakesFolder": is_able, "diskHotPlug": is_able,
+            "diskHotUnplug": is_able, "diskHotExpand": is_able, "reference810": !is_able});
         client.control(Method::PATCH, "/policy", policy).await;
         let (found, profile) = run(&client, OpenSessionRequest::default()).await;
         for (subject, text) in [
@@ -111,6 +116,8 @@ async fn reports_how_a_site_behaves() {
             ("grow disk", clone),
             ("move to folder", clone),
             ("attach volume", volume),
+            ("expand volume", if is_able { "is running" } else { "only after a stop" }),
+            ("detach volume", if is_able { "is running" } else { "10300569" }),
         ] {
             assert!(has(&found, subject, text), "{subject}: {found:#?}");
         }
@@ -144,5 +151,17 @@ async fn records_that_a_site_needs_a_share() {
     assert!(has(&found, "store medium", "no datastore takes boot media: set mediaShare"), "{found:#?}");
     let (found, _) = run(&client, with(&profile.unwrap())).await;
     assert!(has(&found, "store medium", "according to the profile"), "{found:#?}");
+    client.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_the_port_of_the_portal() {
+    let client = Client::new().await;
+    let request = OpenSessionRequest {
+        endpoint: format!("https://{}", client.simulator().upload_address),
+        ..opening(&client, OpenSessionRequest::default())
+    };
+    let found = findings(&sessions(), request, 0).await;
+    assert!(has(&found, "login", "use the port of the API"), "{found:#?}");
     client.end().await;
 }

@@ -138,11 +138,23 @@ async fn imports_template_with_hardware_of_descriptor() {
     let state: Value = serde_json::from_slice(&fs::read(site.client.data_dir().join("state.json")).unwrap()).unwrap();
     let clone = state["vms"].as_object().unwrap().values().find(|vm| vm["name"] == "clone").unwrap();
     let disk = site.share.path().join("node-vda.vhd");
-    assert_eq!(clone["hardware"], json!({"diskImage": disk, "firmware": "UEFI", "cdrom": true}));
+    assert_eq!(clone["hardware"], json!({"diskImage": disk, "firmware": "UEFI", "cdrom": true, "osVersion": 302}));
 
     site.client.control(Method::PATCH, "/policy", json!({"release": "r6"})).await;
     let template = site.import(&[CIFS, "--name=other"]).await.unwrap();
     assert_eq!((template.name.as_str(), template.firmware.as_deref()), ("other", Some("BIOS")));
+    site.client.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warns_of_an_operating_system_without_hot_plug() {
+    let site = Site::new().await;
+    site.client.control(Method::PATCH, "/policy", json!({"reference810": true})).await;
+    assert_eq!(site.import(&[NFS]).await.unwrap().warning, None);
+    for _ in 0..2 {
+        let template = site.import(&[NFS, "--name=old", "--os-version=Other Linux(32 bit)"]).await.unwrap();
+        assert!(template.warning.unwrap().contains("does not attach or detach disks"));
+    }
     site.client.end().await;
 }
 

@@ -105,6 +105,30 @@ attach_expand_and_detach_a_volume:
   body: {volumes: [{volumeUrn: $urn, customProperties: {a: b, capi-dcs: ""}}]}
 - {call: GET $uri, has: {/quantityGB: 50, /customProperties: {a: b}}}
 
+number_the_slots_of_each_bus:
+- {call: POST $template/action/clone, body: {autoBoot: false}, save: {vm: /uri}}
+- {call: POST /volumes, body: {quantityGB: 1, datastoreUrn: $store}, save: {urn: /urn}}
+- {call: POST $vm/action/attachvol, body: {volUrn: $urn, pciType: SCSI}}
+- {call: GET $vm, has: {/vmConfig/disks/0/sequenceNum: 1, /vmConfig/disks/1/sequenceNum: 1}}
+- {call: POST $vm/action/detachvol, body: {volUrn: $urn}}
+- {call: PATCH control/policy, body: {reference810: true}}
+- {call: POST $vm/action/attachvol, body: {volUrn: $urn, pciType: SCSI, sequenceNum: 129}, error: 10300070}
+- {call: POST $vm/action/attachvol, body: {volUrn: $urn, pciType: SCSI, sequenceNum: 128}, is_stalled: true}
+
+expand_the_disks_of_a_running_vm_by_storage_and_policy:
+- {call: POST control/datastores, body: {name: nas, capacityGb: 1000, storageType: NAS}}
+- {call: POST $template/action/clone, body: {autoBoot: true}, save: {vm: /uri}}
+- {call: POST /volumes, body: {quantityGB: 1, datastoreUrn: "$site:datastores:11"}, save: {thick: /urn}}
+- {call: POST /volumes, body: {quantityGB: 1, datastoreUrn: $store}, save: {urn: /urn, uri: /uri}}
+- {call: POST $vm/action/attachvol, body: {volUrn: $thick}}
+- {call: POST $vm/action/attachvol, body: {volUrn: $urn}}
+- {call: POST $vm/action/expandvol, body: {volUrn: $thick, size: 2048}, error: 10420077}
+- {call: PATCH control/policy, body: {diskHotExpand: false}}
+- {call: POST $vm/action/expandvol, body: {volUrn: $urn, size: 2048}, error: 10420181}
+- {call: GET $uri, has: {/quantityGB: 2}}
+- {call: POST $vm/action/stop, body: {mode: force}}
+- {call: POST $vm/action/expandvol, body: {volUrn: $thick, size: 2048}}
+
 create_clones_in_folders_and_move_them:
 - {call: POST $template/action/clone, body: {autoBoot: false, parentObjUrn: "$site:folders:391"}, save: {vm: /uri}}
 - {call: GET $vm, has: {/params/parentObjUrn: "$site:folders:391"}}

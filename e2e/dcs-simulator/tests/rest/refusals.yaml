@@ -474,6 +474,10 @@ logins_by_the_state_of_the_account:
   headers: {X-Auth-User: basalt, X-Auth-Key: Basalt@12345, X-ENCRYPT-ALGORITHM: "1"}
   status: 200
   error: 10100108
+- {call: PUT control/users/basalt, body: {account: new}}
+- call: POST /service/session
+  headers: {X-Auth-User: basalt, X-Auth-Key: Basalt@12345, X-ENCRYPT-ALGORITHM: "1"}
+  error: 10000041
 # This is only a warning.
 - {call: PUT control/users/basalt, body: {account: expiresSoon}}
 - call: POST /service/session

@@ -3,6 +3,7 @@
 //! The description of the template names its URL. A repeated command finds the template by it, and waits for its task
 //! instead of importing it again.
 
+mod hot_plug;
 mod request;
 mod source;
 
@@ -60,7 +61,8 @@ pub struct Options {
     /// Firmware with which VMs of the template boot [default: what the site reads from the descriptor, usually bios]
     #[arg(long, value_enum, ignore_case = true)]
     firmware: Option<Firmware>,
-    /// Operating system of the guest, by its name at the site. It determines whether disks can be added to running VMs
+    /// Operating system of the guest, by its name at the site. The command warns if the site does not attach, detach
+    /// or expand the disks of running VMs with it
     #[arg(long, value_name = "NAME", default_value = "Other Linux(64 bit)")]
     os_version: String,
     /// Format of the output
@@ -95,6 +97,9 @@ pub struct Template {
     pub firmware: Option<String>,
     /// False if an earlier command had imported it.
     pub imported: bool,
+    /// What does not work with the template.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// Imports a VM template with the credentials of a Secret, and prints the progress and the result.
@@ -104,7 +109,10 @@ pub async fn run(options: &Options, sessions: &Sessions) -> Result<(), String> {
         print(&json!(import(options, &secret, sessions, |_| {}).await?));
         return Ok(());
     }
-    let Template { name, urn, imported, .. } = import(options, &secret, sessions, |line| print(&line)).await?;
+    let Template { name, urn, imported, warning, .. } = import(options, &secret, sessions, |line| print(&line)).await?;
+    if let Some(warning) = warning {
+        print(&format!("Warning: {warning}."));
+    }
     print(&if imported {
         format!("VM template {name} ({urn}) is ready.")
     } else {
@@ -147,7 +155,7 @@ impl<R: FnMut(String)> Import<'_, R> {
             }
             let template = self.read(&urn).await?;
             if !has_failed(&template) {
-                return self.accept(&template, false);
+                return self.accept(&template, false).await;
             }
             (self.report)(format!("Deleting VM template {}, which a failed import has left.", self.name));
             self.delete(&urn).await?;
@@ -192,7 +200,7 @@ impl<R: FnMut(String)> Import<'_, R> {
     /// Waits for the end of an import. If it fails, nothing of it must remain: machines would be cloned from it.
     async fn finish(&mut self, urn: &str, task: Task) -> Result<Template, MachineError> {
         let Some(failure) = wait(self.session, task, &mut self.report).await.map_err(may_continue)? else {
-            return self.accept(&self.read(urn).await?, true);
+            return self.accept(&self.read(urn).await?, true).await;
         };
         if let Err(error) = self.delete(urn).await {
             let message = format!("{}; delete what remains of it at the site, because: {error}", failure.message);
@@ -210,7 +218,7 @@ impl<R: FnMut(String)> Import<'_, R> {
     }
 
     /// Checks that machines can be created from a template as the options describe it.
-    fn accept(&self, template: &Value, imported: bool) -> Result<Template, MachineError> {
+    async fn accept(&self, template: &Value, imported: bool) -> Result<Template, MachineError> {
         if template["status"] != "stopped" || has_failed(template) {
             let message = format!("VM template {} is not complete; run this command again", self.name);
             return Err(MachineError::new(Reason::Busy, message));
@@ -223,7 +231,8 @@ impl<R: FnMut(String)> Import<'_, R> {
         }
         templates::check_drive(template).map_err(|problem| MachineError::new(Reason::Unsupported, problem))?;
         let urn = template["urn"].as_str().unwrap_or_default().to_owned();
-        Ok(Template { name: self.name.to_owned(), urn, firmware: firmware.map(str::to_owned), imported })
+        let warning = hot_plug::warning(self.session, template).await?;
+        Ok(Template { name: self.name.to_owned(), urn, firmware: firmware.map(str::to_owned), imported, warning })
     }
 }
 

@@ -115,6 +115,9 @@ impl<'a> Files<'a> {
         match (self.find(name).await?, outcome) {
             (FileLookup::Present(file), _) if file.size() == Some(size) => Ok(path),
             (FileLookup::Unlisted, Err(error)) => Err(with_cure(error, "the site does not list files either")),
+            (_, Err(error)) if codes::is_unsupported(&error) || codes::is_unknown(&error) => {
+                Err(with_cure(error, "if no datastore takes the upload"))
+            }
             (_, Err(error)) => Err(error),
             (FileLookup::Unlisted, Ok(())) => Ok(path),
             (FileLookup::Present(file), Ok(())) => {

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::{
     disk_options::{self, DiskOptions, Target},
-    media, share, tasks, volumes,
+    disk_order, media, share, tasks, volumes,
 };
 use crate::{
     fault,
@@ -49,7 +49,7 @@ pub(super) async fn create(session: &Session, request: CreateMachineRequest) -> 
     if !request.boot_media_path.is_empty() {
         check.medium(media::file_of(&request.boot_media_path)).await?;
     }
-    let original = template.vm_config.disks.iter().flatten().find(|disk| disk.sequence_num == 1);
+    let original = disk_order::system_disk(&template);
     let template_gib = original.map(|disk| disk.quantity_gb).unwrap_or_default();
     let size = |disk: &DiskSpec| if disk.size_gib == 0 { template_gib } else { disk.size_gib };
     let disks: Vec<_> = request.disks.iter().map(|disk| (disk.datastore_urn.as_str(), size(disk))).collect();
@@ -262,6 +262,7 @@ fn translate(vm: wire::Vm, boot_media: String) -> Machine {
         port_group_urn: nic.port_group_urn.unwrap_or_default(),
         sequence: nic.sequence_num.unwrap_or_default(),
     };
+    let disks = disk_order::sorted(&vm).into_iter().map(disk).collect();
     let folder_urn = vm.params.and_then(|params| params.parent_obj_urn).filter(|urn| !urn.is_empty());
     Machine {
         urn: vm.urn,
@@ -276,7 +277,7 @@ fn translate(vm: wire::Vm, boot_media: String) -> Machine {
         host_name: vm.host_name.unwrap_or_default(),
         cpus: vm.vm_config.cpu.quantity,
         memory_mib: vm.vm_config.memory.quantity_mb,
-        disks: vm.vm_config.disks.unwrap_or_default().into_iter().map(disk).collect(),
+        disks,
         nics: vm.vm_config.nics.unwrap_or_default().into_iter().map(nic).collect(),
         boot_media,
         tools_running: vm.pv_driver_status.as_deref() == Some("running"),
@@ -375,22 +376,26 @@ pub(super) async fn reset(session: &Session, request: ResetMachineRequest) -> Re
 
 pub(super) async fn delete(session: &Session, request: DeleteMachineRequest) -> Result<Task, MachineError> {
     // VRM deletes all attached disks together with the VM. Check them now: this is the last check before data is lost.
-    let (permit, vm) = match session.check(request.owner.as_ref()).read_vm(&request.urn, &[]).await {
+    let with_attaching = [("listAllDisksStatus", "1")];
+    let (permit, vm) = match session.check(request.owner.as_ref()).read_vm(&request.urn, &with_attaching).await {
         Err(error) if error.reason == Reason::NotFound => return Ok(tasks::done(&request.urn)),
         checked => checked?,
     };
-    for disk in vm.vm_config.disks.iter().flatten() {
+    let disks = vm.vm_config.disks.as_deref().unwrap_or_default();
+    let is_system_disk_certain = disks.iter().filter(|disk| disk.sequence_num == 1).count() == 1;
+    for disk in disks {
+        let is_system_disk = disk.sequence_num == 1 && is_system_disk_certain;
         let survives = disk.volume_urn.as_ref().is_some_and(|urn| request.surviving_volume_urns.contains(urn))
             || disk.disk_name.as_ref().is_some_and(|name| request.surviving_volume_names.contains(name));
         let is_foreign = !request.own_volume_urns.is_empty()
             && disk.volume_urn.as_ref().is_some_and(|urn| !request.own_volume_urns.contains(urn));
-        if survives || is_foreign || volumes::must_survive_vm(session, disk).await? {
+        if survives || is_foreign || (!is_system_disk && volumes::must_survive_vm(session, disk).await?) {
             let name = disk.disk_name.as_deref().unwrap_or("a persistent volume");
             let message = format!("{name} is attached to {} and must not be deleted with it; detach it first", vm.name);
             return Err(MachineError::new(Reason::Conflict, message));
         }
     }
-    let query = [("isReserveDisks", "0"), ("isFormat", "0")];
+    let query = [("isReserveDisks", "0"), session.protection.wipe_parameter()];
     let sent = permit.send::<wire::TaskResponse>(Method::DELETE, &permit.object().path, &query, None);
     accept(session, fault::around("vrm-delete", sent).await, done::MACHINE_GONE, &request.urn)
 }
@@ -417,7 +422,12 @@ pub(super) async fn grow_disk(session: &Session, request: GrowDiskRequest) -> Re
     let vm = session.check(request.owner.as_ref()).expansion(&request.machine_urn, &request.volume_urn).await?;
     let body = json!({"volUrn": request.volume_urn, "size": request.size_gib.saturating_mul(1024)});
     let sent = vm.act("expandvol", Some(&body));
-    accept(session, fault::around("vrm-grow-disk", sent).await, done::LARGE_ENOUGH, &request.machine_urn)
+    match fault::around("vrm-grow-disk", sent).await {
+        Err(error) if codes::is(&error, codes::NEEDS_POWER_CYCLE) => {
+            Ok(Task { needs_power_cycle: true, ..tasks::done(&request.machine_urn) })
+        }
+        sent => accept(session, sent, done::LARGE_ENOUGH, &request.machine_urn),
+    }
 }
 
 pub(super) async fn console(session: &Session, request: GetConsoleRequest) -> Result<Console, MachineError> {

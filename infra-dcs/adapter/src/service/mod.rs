@@ -2,6 +2,7 @@
 
 pub(crate) mod datastores;
 mod disk_options;
+mod disk_order;
 pub(crate) mod files;
 mod health;
 pub(crate) mod machines;

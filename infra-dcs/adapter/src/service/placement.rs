@@ -202,8 +202,8 @@ async fn template_of(session: &Session, name: &str, urn: &str) -> Result<Result<
 }
 
 fn describe(vm: wire::Vm) -> Template {
-    let disks = vm.vm_config.disks.unwrap_or_default();
-    let system = disks.iter().find(|disk| disk.sequence_num == 1).or(disks.first());
+    let disks = super::disk_order::sorted(&vm);
+    let system = disks.first();
     Template {
         urn: vm.urn,
         name: vm.name,

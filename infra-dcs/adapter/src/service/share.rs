@@ -2,7 +2,9 @@
 //! the site read them from the share.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -48,6 +50,7 @@ pub(super) async fn put(
 ) -> Result<String, MachineError> {
     let name = &medium.object().name;
     let (directory, file) = (session.media_directory.clone(), session.media_directory.join(name));
+    let mode = session.protection.media_mode;
     let written = run(move || {
         check_directory(&directory)?;
         if fs::metadata(&file).is_ok_and(|found| found.len() == image.len() as u64) {
@@ -55,11 +58,22 @@ pub(super) async fn put(
         }
         // A host must not read a partial file.
         let partial = partial_of(&file);
-        let written = fs::write(&partial, image).and_then(|()| fs::rename(&partial, &file));
+        let written = write(&partial, &image, mode).and_then(|()| fs::rename(&partial, &file));
         written.map_err(|error| failure(&file, &error))
     });
     fault::around("vrm-upload", written).await?;
     Ok(path(share, name))
+}
+
+/// Writes a file, which has its mode before it has any content.
+fn write(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()> {
+    let mut file =
+        fs::File::options().write(true).create(true).truncate(true).mode(mode.unwrap_or(0o666)).open(path)?;
+    if let Some(mode) = mode {
+        // The umask has reduced the mode of a new file, and an existing one has kept its own.
+        file.set_permissions(fs::Permissions::from_mode(mode))?;
+    }
+    file.write_all(content)
 }
 
 /// Deletes a file if it exists.

@@ -14,7 +14,7 @@ use tonic::Status;
 use super::disk_options;
 use crate::{
     session::Session,
-    vrm::{codes, wire},
+    vrm::{absolute, codes, task_path, wire},
 };
 
 /// Minimum and maximum interval between two polls of the running tasks. In between, the interval is a quarter of the
@@ -37,7 +37,7 @@ pub(super) fn done(entity_urn: impl Into<String>) -> Task {
 
 /// Returns the task that a call started, and follows it.
 pub(crate) fn started(session: &Session, answer: &wire::TaskResponse, entity_urn: &str) -> Task {
-    let path = answer.task_uri.clone().or_else(|| crate::vrm::path_of(answer.task_urn.as_deref()?).ok());
+    let path = task_path(answer.task_uri.as_deref(), answer.task_urn.as_deref());
     let entity_urn = answer.urn.clone().unwrap_or_else(|| entity_urn.to_owned());
     match path {
         Some(path) => {
@@ -89,17 +89,18 @@ pub(crate) async fn read(session: &Session, path: &str) -> Result<Task, MachineE
 }
 
 fn translate(path: &str, task: &wire::Task) -> Task {
+    let code = task.reason.as_ref().map(wire::number).unwrap_or_default();
+    let needs_power_cycle = codes::NEEDS_POWER_CYCLE.contains(&code.as_str());
     let state = match task.status.as_str() {
         "waiting" | "running" | "cancelling" => TaskState::Running,
         "success" => TaskState::Done,
+        "failed" if needs_power_cycle => TaskState::Done,
         "failed" => TaskState::Failed,
         _ => TaskState::Unknown,
     };
     let failure = (state == TaskState::Failed).then(|| {
-        let code = task.reason.as_ref().map(wire::number).unwrap_or_default();
-        let message = task.reason_des.clone().unwrap_or_else(|| "the site returned no reason".to_owned());
-        let error = codes::error(&code, 400, &message);
-        Failure { reason: error.reason.into(), message, code }
+        let error = codes::error(&code, 400, task.reason_des.as_deref().unwrap_or("the site returned no reason"));
+        Failure { reason: error.reason.into(), message: error.message, code }
     });
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // Clamped to 0..=100.
     let progress = task.progress.unwrap_or(0.0).clamp(0.0, 100.0) as u32;
@@ -109,6 +110,7 @@ fn translate(path: &str, task: &wire::Task) -> Task {
         progress,
         state: state.into(),
         failure,
+        needs_power_cycle,
     }
 }
 
@@ -160,7 +162,7 @@ async fn ended(session: &Session) -> Vec<Task> {
             known => known.unwrap_or_default(),
         };
         for path in paths {
-            let task = match known.iter().find(|task| task.uri == *path) {
+            let task = match known.iter().find(|task| absolute(&task.uri) == *path) {
                 Some(task) => Ok(translate(path, task)),
                 // The list omits tasks that the site has dropped. Only reading the task itself shows whether it was.
                 None => read(session, path).await,
@@ -209,7 +211,7 @@ pub(crate) async fn find_running_task(session: &Session, entity_urn: &str) -> Re
         let query = [("status", status), ("scope", entity_urn)];
         let tasks: Vec<wire::Task> = session.vrm.list(&path, &query, "tasks").await?;
         if let Some(task) = tasks.iter().find(|task| task.entity_urn.as_deref() == Some(entity_urn)) {
-            let task = translate(&task.uri, task);
+            let task = translate(&absolute(&task.uri), task);
             record(session, &task);
             return Ok(Some(task));
         }

@@ -90,7 +90,7 @@ fn check_reusable(volume: &wire::Volume, owner: &Owner) -> Result<(), MachineErr
 /// that a disk pool generates. The independent and persistent flags are not sufficient: on block storage, all disks
 /// have them.
 pub(super) async fn must_survive_vm(session: &Session, disk: &wire::Disk) -> Result<bool, MachineError> {
-    if disk.sequence_num == 1 || disk.indep_disk != Some(true) || disk.persistent_disk == Some(false) {
+    if disk.indep_disk != Some(true) || disk.persistent_disk == Some(false) {
         return Ok(false);
     }
     let Some(urn) = disk.volume_urn.as_deref().filter(|urn| !urn.is_empty()) else { return Ok(false) };
@@ -286,8 +286,8 @@ pub(super) async fn delete(session: &Session, request: DeleteVolumeRequest) -> R
     if !holders.is_empty() {
         return conflict(format!("volume {} is attached to {}", volume.name, holders.join(", ")));
     }
-    let path = path_of(&request.urn)?;
-    let sent = permit.send::<wire::TaskResponse>(Method::DELETE, &path, &[("isFormat", "0")], None);
+    let (path, query) = (path_of(&request.urn)?, [session.protection.wipe_parameter()]);
+    let sent = permit.send::<wire::TaskResponse>(Method::DELETE, &path, &query, None);
     accept(session, fault::around("vrm-delete-volume", sent).await, done::VOLUME_GONE, &request.urn)
 }
 

@@ -66,7 +66,13 @@ const BAD_PACKAGE: &[&str] =
 /// The hosts cannot read a share. The first code is that of imports, the others also occur for boot media.
 const SHARE_REFUSED: &[&str] = &["10300143", "10800108", "10800109"];
 /// The password has expired or must be changed.
-const STALE: &[&str] = &["10100108", "10100109"];
+const STALE: &[&str] = &["10000041", "10100108", "10100109"];
+/// The disk was expanded, but the guest sees its size only after the VM was stopped and started.
+pub const NEEDS_POWER_CYCLE: &[&str] = &["10420181"];
+/// The text of the site does not lead to the cure, which is therefore added.
+const WITH_CURE: &[&str] = &["10000041", "10300165", "10300324", "10420077"];
+/// Begin of the codes of the user management.
+const USER_MANAGEMENT: &str = "1010";
 
 const SESSION_END: &[&str] = &["10000002"];
 const VERSION_REFUSED: &[&str] = &["10000022"];
@@ -75,10 +81,28 @@ const EXPIRY_WARNING: &[&str] = &["10100110"];
 /// Converts an error of VRM. `message` is the text that VRM returned.
 pub fn error(code: &str, status: u16, message: &str) -> MachineError {
     let mut error = MachineError::new(reason(code, status), message);
+    if let Some(cure) = table::action(code).filter(|_| WITH_CURE.contains(&code)) {
+        error.message = format!("{}. {}", message.trim_end_matches('.'), cure.trim_end_matches('.'));
+    }
     if !code.is_empty() {
         error = error.with_code(code);
     }
     if STALE.contains(&code) { error.about(STALE_PASSWORD, "") } else { error }
+}
+
+/// Converts an error of a login, where some codes have another meaning.
+pub(super) fn of_login(error: MachineError) -> MachineError {
+    if is(&error, SESSION_END) {
+        // A login has no token that could have expired.
+        let message = "endpoint: the login was answered as by the web portal, which has port 8443; use the port of \
+                       the API, usually 7443";
+        return MachineError { reason: Reason::Invalid, message: message.to_owned(), ..error };
+    }
+    // Further attempts could lock the user.
+    if is_unknown(&error) && code(&error).starts_with(USER_MANAGEMENT) {
+        return MachineError { reason: Reason::Credentials, ..error };
+    }
+    error
 }
 
 /// Maps an error code, or the HTTP status if there is no code, to a reason.

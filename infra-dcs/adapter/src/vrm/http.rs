@@ -13,6 +13,9 @@ use super::{Effect, Trust, codes, trust};
 const CONNECT: Duration = Duration::from_secs(5);
 /// Timeout for a call, including its response.
 const CALL: Duration = Duration::from_secs(30);
+/// Maximum size of a response. One adapter serves all sites, so a single endpoint must not exhaust its memory. A page of
+/// 100 VMs has less than 1 MiB.
+const MAX_RESPONSE_MIB: usize = 8;
 /// Part of the message of each error that is due to a certificate.
 pub const UNTRUSTED: &str = "its certificate is not trusted";
 
@@ -21,6 +24,7 @@ pub(super) fn client(trust: &Trust) -> Result<Client, MachineError> {
         .connect_timeout(CONNECT)
         .timeout(CALL)
         .no_proxy()
+        .https_only(trust.require_tls)
         .http1_only()
         .tls_info(true)
         .redirect(reqwest::redirect::Policy::none());
@@ -71,9 +75,14 @@ pub(super) fn request(
 pub(super) async fn read(answer: Response, effect: Effect) -> Result<Value, MachineError> {
     let status = answer.status();
     let retry_after = answer.headers().get("Retry-After").and_then(|value| value.to_str().ok()?.parse().ok());
-    let text = answer.text().await.map_err(|error| unreachable("the site", &error))?;
+    // A write may have had its effect, as if its response were lost.
+    let text = text(answer).await.map_err(|error| match effect {
+        Effect::Write if error.reason == Reason::Unsupported => MachineError { reason: Reason::Unreachable, ..error },
+        _ => error,
+    })?;
     let document = serde_json::from_str::<Value>(&text).ok().filter(Value::is_object);
-    let value = document.clone().unwrap_or_else(|| json!({}));
+    let is_document = document.is_some();
+    let value = document.unwrap_or_else(|| json!({}));
     // Gateways in front of VRM wrap the error in an `error` object.
     let (code, message) = match &value["error"] {
         Value::Object(error) => (error.get("code"), error.get("message")),
@@ -86,8 +95,8 @@ pub(super) async fn read(answer: Response, effect: Effect) -> Result<Value, Mach
     };
     let refused = !code.is_empty() && !code.trim_start_matches('0').is_empty();
     if status.is_success() && !refused {
-        return match (effect, document) {
-            (Effect::Read, None) => Err(MachineError::new(
+        return match (effect, is_document) {
+            (Effect::Read, false) => Err(MachineError::new(
                 Reason::Unreachable,
                 format!("HTTP {status} without a JSON body: a proxy in front of the site may have answered"),
             )),
@@ -101,6 +110,20 @@ pub(super) async fn read(answer: Response, effect: Effect) -> Result<Value, Mach
         error.retry_after = Some(Duration::from_secs(seconds));
     }
     Err(error)
+}
+
+/// Reads the body of a response, up to a limit.
+pub(super) async fn text(mut answer: Response) -> Result<String, MachineError> {
+    let mut body = Vec::new();
+    while let Some(chunk) = answer.chunk().await.map_err(|error| unreachable("the site", &error))? {
+        if body.len() + chunk.len() > MAX_RESPONSE_MIB << 20 {
+            let message =
+                format!("a response is larger than {MAX_RESPONSE_MIB} MiB; check that endpoint is the API of a site");
+            return Err(MachineError::new(Reason::Unsupported, message));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
 /// Converts a connection error. Its message names the cause, such as an untrusted certificate or a closed port.

@@ -270,7 +270,7 @@ impl Login {
             Ok(body) => body,
             // The warning that the password expires soon comes with a valid token.
             Err(error) if codes::is_expiry_warning(&error) && token.is_some() => serde_json::Value::Null,
-            Err(error) => return Err(error),
+            Err(error) => return Err(codes::of_login(error)),
         };
         let value =
             token.ok_or_else(|| MachineError::new(Reason::Unsupported, "the site's login response has no token"))?;

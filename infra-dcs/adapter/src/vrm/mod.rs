@@ -140,8 +140,7 @@ impl Vrm {
         body: Option<&Value>,
     ) -> Result<T, MachineError> {
         let value = self.call(method.clone(), path, query, body, Effect::Write).await?;
-        let task = value["taskUri"].as_str().map(str::to_owned);
-        if let Some(task) = task.or_else(|| path_of(value["taskUrn"].as_str()?).ok()) {
+        if let Some(task) = task_path(value["taskUri"].as_str(), value["taskUrn"].as_str()) {
             self.metrics.start_task(task, &method, path);
         }
         decode(path, value)
@@ -345,6 +344,16 @@ fn from_lost_request(error: &reqwest::Error, effect: Effect) -> MachineError {
 fn decode<T: DeserializeOwned>(path: &str, value: Value) -> Result<T, MachineError> {
     serde_json::from_value(wire::without_nulls(value))
         .map_err(|error| MachineError::new(Reason::Unsupported, format!("the response to {path} is invalid: {error}")))
+}
+
+/// Returns the path of the task that a response names by its URI or URN.
+pub fn task_path(uri: Option<&str>, urn: Option<&str>) -> Option<String> {
+    uri.map(absolute).or_else(|| path_of(urn?).ok())
+}
+
+/// Converts a URI to a path. Examples in the reference of release 8.10 lack the first slash.
+pub fn absolute(uri: &str) -> String {
+    format!("/{}", uri.trim_start_matches('/'))
 }
 
 /// Converts a URN to a path: `urn:sites:5A1C0D3E:vms:i-1` becomes `/service/sites/5A1C0D3E/vms/i-1`.

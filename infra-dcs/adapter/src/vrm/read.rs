@@ -13,6 +13,9 @@ use super::{Effect, Vrm, decode};
 /// Maximum number of items per page. VRM refuses larger pages.
 const PAGE_SIZE: usize = 100;
 
+/// Maximum size of all pages of a list. 10,000 VMs have about a third of it.
+const MAX_LIST_MIB: usize = 64;
+
 /// Time for which a cached response about hosts, free space and the like is used. Machines are created in groups that need
 /// the same objects.
 const CACHE_LIFETIME: Duration = Duration::from_secs(5);
@@ -61,16 +64,25 @@ impl Vrm {
     async fn pages(&self, path: &str, query: &[(&str, &str)], items: &str) -> Result<(Vec<Value>, bool), MachineError> {
         let (mut all, mut known) = (Vec::new(), HashSet::new());
         let (mut offset, mut first_total) = (0, None);
-        let mut changed = false;
+        let (mut changed, mut size) = (false, 0);
         loop {
             let (limit, from) = (PAGE_SIZE.to_string(), offset.to_string());
             let mut query = query.to_vec();
             query.extend([("limit", limit.as_str()), ("offset", from.as_str())]);
             let mut page = self.call(Method::GET, path, &query, None, Effect::Read).await?;
+            size += page.to_string().len();
+            if size > MAX_LIST_MIB << 20 {
+                let message = format!(
+                    "the list {path} is larger than {MAX_LIST_MIB} MiB; check that endpoint is the API of a site"
+                );
+                return Err(MachineError::new(Reason::Unsupported, message));
+            }
             let total = page["total"].as_u64().and_then(|total| usize::try_from(total).ok());
             changed |= first_total.is_some_and(|first| first != total);
             first_total.get_or_insert(total);
-            let found = match page.get_mut(items).map(Value::take) {
+            // Releases differ in the case of keys, such as `portGroups` and `portgroups`.
+            let list = page.as_object_mut().into_iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case(items));
+            let found = match list.map(|(_, list)| list.take()) {
                 Some(Value::Array(found)) => found.into_iter().filter(|item| !item.is_null()).collect::<Vec<_>>(),
                 Some(Value::Null) => Vec::new(),
                 _ if total == Some(0) => Vec::new(),

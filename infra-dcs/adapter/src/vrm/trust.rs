@@ -22,6 +22,8 @@ pub struct Trust {
     pub ca_file: String,
     /// Whether to accept any certificate. Only set at the user's explicit request.
     pub insecure: bool,
+    /// Whether requests without TLS are refused, also those to hosts.
+    pub require_tls: bool,
 }
 
 /// Returns a TLS configuration that trusts only the given certificates. Returns `None` if there are none: then the

@@ -42,7 +42,7 @@ impl Vrm {
         if status.is_success() {
             return Ok(());
         }
-        let text = sent.text().await.unwrap_or_default();
+        let text = http::text(sent).await.unwrap_or_default();
         let text: String = text.chars().take(200).collect();
         let text = if token.is_empty() { text } else { text.replace(token, "(secret)") };
         let message = format!("host {host} refused the upload with {status}: {text}");

@@ -1,6 +1,7 @@
 //! Tests of the adapter against a scripted site.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+mod answers;
 mod check;
 mod health;
 mod login;
@@ -11,6 +12,7 @@ mod names;
 mod orphans;
 mod ownership;
 mod process;
+mod protection;
 mod refusals;
 mod rules;
 mod share;

@@ -66,14 +66,14 @@ pub fn arguments(spec: &GuestSpec, image: &BootDisk, has_kvm: bool) -> Vec<Strin
     disks.sort_by_key(|disk| disk.sequence);
     for disk in disks {
         let (file, format) = if disk.system { (SYSTEM_DISK.into(), "qcow2") } else { (escaped(&disk.path), "raw") };
-        add("-drive", &format!("if=none,id=disk{},file={file},format={format},cache=unsafe", disk.sequence));
+        add("-drive", &format!("if=none,id=disk{},file={file},format={format},cache=unsafe", disk.volume_id));
         let device = match disk.bus {
             Bus::Virtio => "virtio-blk-pci".to_owned(),
             Bus::Scsi => format!("scsi-hd,device_id={}", disk.serial),
             Bus::Ide => "ide-hd".to_owned(),
         };
         let boot = if disk.system { ",bootindex=1" } else { "" };
-        add("-device", &format!("{device},drive=disk{},serial={}{boot}", disk.sequence, disk.serial));
+        add("-device", &format!("{device},drive=disk{},serial={}{boot}", disk.volume_id, disk.serial));
     }
     all
 }

@@ -207,7 +207,7 @@ impl GuestPlatform for QemuGuests {
     }
 
     fn resize_disk<'a>(&'a self, id: &'a str, disk: &'a GuestDisk) -> BoxFuture<'a, Result<(), GuestError>> {
-        let arguments = json!({"device": format!("disk{}", disk.sequence), "size": disk.size_bytes});
+        let arguments = json!({"device": format!("disk{}", disk.volume_id), "size": disk.size_bytes});
         self.command(id, "block_resize", arguments).boxed()
     }
 

@@ -55,10 +55,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             }
             for volume in self.volumes().await?.into_iter().filter(|volume| volume.machine_urns.contains(&vm.urn)) {
                 (self.subject, self.since) = ("detach volume", Instant::now());
-                let (session, machine_urn) = (session.clone(), vm.urn.clone());
-                let request =
-                    v1::DetachVolumeRequest { session, machine_urn, volume_urn: volume.urn, ..Default::default() };
-                self.finish(service.detach_volume(Request::new(request)).await).await?;
+                self.detach_volume(&vm.urn, &volume.urn).await?;
                 self.end(detail);
             }
             (self.subject, self.since) = ("delete VM", Instant::now());

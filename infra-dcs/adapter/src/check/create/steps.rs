@@ -11,6 +11,9 @@ use tonic::Request;
 use super::{Finding, GuestOptions, MEDIA, Trial, VOLUMES, boot_data, datastore, owner, seen};
 use crate::{inventory, profile::Feature};
 
+/// Size of a new volume.
+const VOLUME_GIB: u64 = 1;
+
 impl<R: FnMut(Finding)> Trial<'_, R> {
     /// Creates and starts the VM, in the order of the controller.
     pub(super) async fn create(
@@ -61,9 +64,10 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             Ok(()) => self.end(", while the VM is running"),
             Err(error) => self.warn(format!("disks that are added to a pool entry may need a new machine: {error}")),
         }
+        self.change_volume_of_running_vm(&vm.urn).await?;
         self.begin("detach medium")?;
         let detach =
-            v1::DetachBootMediaRequest { session, machine_urn: vm.urn, ..v1::DetachBootMediaRequest::default() };
+            v1::DetachBootMediaRequest { session, machine_urn: vm.urn, owner: Some(owner()), ..Default::default() };
         self.finish(service.detach_boot_media(Request::new(detach)).await).await?;
         self.end("");
         Ok(())
@@ -152,12 +156,19 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
     async fn grow_disk(&mut self, plan: &v1::CreateMachineRequest, vm: &v1::Machine) -> Result<(), MachineError> {
         self.begin("grow disk")?;
         let size_gib = plan.disks.first().map(|disk| disk.size_gib).unwrap_or_default();
-        let Some(disk) = vm.disks.iter().find(|disk| disk.sequence == 1 && disk.size_gib < size_gib) else {
+        let Some(disk) = vm.disks.first().filter(|disk| disk.size_gib < size_gib) else {
             self.end(", together with the clone");
             return Ok(());
         };
         let (session, machine_urn, volume_urn) = (self.session.clone(), vm.urn.clone(), disk.volume_urn.clone());
-        let request = v1::GrowDiskRequest { session, machine_urn, volume_urn, size_gib, ..Default::default() };
+        let request = v1::GrowDiskRequest {
+            session,
+            machine_urn,
+            volume_urn,
+            owner: Some(owner()),
+            size_gib,
+            ..Default::default()
+        };
         match self.finish(self.service.grow_disk(Request::new(request)).await).await {
             Ok(_) => self.end(", after the clone"),
             Err(error) => self.warn(format!("system disks must have the size of the VM template: {error}")),
@@ -175,7 +186,13 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             return Ok(());
         }
         let (session, urn, folder_urn) = (self.session.clone(), vm.urn.clone(), plan.folder_urn.clone());
-        let request = v1::MoveMachineRequest { session, urn, folder_urn, ..v1::MoveMachineRequest::default() };
+        let request = v1::MoveMachineRequest {
+            session,
+            urn,
+            owner: Some(owner()),
+            folder_urn,
+            ..v1::MoveMachineRequest::default()
+        };
         self.finish(self.service.move_machine(Request::new(request)).await).await?;
         self.end(", after the clone");
         Ok(())
@@ -193,7 +210,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             session: self.session.clone(),
             owner: Some(owner()),
             name: name.to_owned(),
-            size_gib: 1,
+            size_gib: VOLUME_GIB,
             datastore_urn: datastore(plan),
             ..v1::CreateVolumeRequest::default()
         };
@@ -208,12 +225,72 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
 
         self.begin("attach volume")?;
         let (session, machine_urn, volume_urn) = (self.session.clone(), vm.to_owned(), volume.urn.clone());
-        let request = v1::AttachVolumeRequest { session, machine_urn, volume_urn, sequence, ..Default::default() };
+        let request = v1::AttachVolumeRequest {
+            session,
+            machine_urn,
+            volume_urn,
+            owner: Some(owner()),
+            sequence,
+            ..Default::default()
+        };
         self.finish(self.service.attach_volume(Request::new(request)).await).await?;
         if self.read_vm(vm).await?.disks.iter().any(|disk| disk.volume_urn == volume.urn && disk.sequence == sequence) {
             return Ok(());
         }
         Err(MachineError::new(Reason::Unsupported, format!("the VM does not have {name} in slot {sequence}")))
+    }
+
+    /// Expands and detaches the volume that the VM was started with, if the site has attached it.
+    async fn change_volume_of_running_vm(&mut self, vm: &str) -> Result<(), MachineError> {
+        self.begin("expand volume")?;
+        let (name, _) = VOLUMES[0];
+        let Some(volume) = self.find_volumes(name).await?.pop().filter(|volume| volume.bound) else { return Ok(()) };
+        match self.expand_volume(vm, &volume.urn).await {
+            Ok(task) if task.needs_power_cycle => {
+                self.warn("guests see the new size of a persistent disk only after a stop and a start".to_owned());
+            }
+            Ok(_) => self.end(", while the VM is running"),
+            Err(error) => self.warn(format!("persistent disks get a new size only with a new machine: {error}")),
+        }
+
+        self.begin("detach volume")?;
+        let detached = self.detach_volume(vm, &volume.urn).await;
+        let is_attached = self.read_vm(vm).await?.disks.iter().any(|disk| disk.volume_urn == volume.urn);
+        let consequence = "a CSI driver cannot move volumes of the site between running nodes";
+        match detached {
+            Ok(()) if is_attached => self.warn(format!("{consequence}: the VM still has {name}")),
+            Ok(()) => self.end(", while the VM is running"),
+            Err(error) => self.warn(format!("{consequence}: {error}")),
+        }
+        Ok(())
+    }
+
+    async fn expand_volume(&mut self, vm: &str, volume: &str) -> Result<v1::Task, MachineError> {
+        let size_gib = VOLUME_GIB + 1;
+        let request = v1::GrowDiskRequest {
+            session: self.session.clone(),
+            machine_urn: vm.to_owned(),
+            volume_urn: volume.to_owned(),
+            owner: Some(owner()),
+            size_gib,
+            ..v1::GrowDiskRequest::default()
+        };
+        let task = self.finish(self.service.grow_disk(Request::new(request)).await).await?;
+        if self.read_vm(vm).await?.disks.iter().any(|disk| disk.volume_urn == volume && disk.size_gib >= size_gib) {
+            return Ok(task);
+        }
+        Err(MachineError::new(Reason::Unsupported, "the site accepted the expansion, but the volume has its old size"))
+    }
+
+    pub(super) async fn detach_volume(&mut self, vm: &str, volume: &str) -> Result<(), MachineError> {
+        let request = v1::DetachVolumeRequest {
+            session: self.session.clone(),
+            machine_urn: vm.to_owned(),
+            volume_urn: volume.to_owned(),
+            owner: Some(owner()),
+            ..v1::DetachVolumeRequest::default()
+        };
+        self.finish(self.service.detach_volume(Request::new(request)).await).await.map(drop)
     }
 
     pub(super) async fn read_vm(&mut self, urn: &str) -> Result<v1::Machine, MachineError> {

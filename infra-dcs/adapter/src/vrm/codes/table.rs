@@ -51,7 +51,8 @@ Conditions, Events and logs of the `infrastructure-dcs` provider contain the err
   retries every minute.
 - **needs a person** who changes something at the site. The provider retries every 10 seconds to 2 minutes.
 
-It also retries after numbers that are not in this table.
+It also retries after numbers that are not in this table. If such a number begins with 1010 and refuses a login, it waits
+as after a wrong password.
 
 | Number | Meaning | The provider | What you do |
 |---|---|---|---|
@@ -79,7 +80,8 @@ const TABLE: &[(Reaction, Reason, &[Row])] = &[
         (&["10100110"], "The password expires soon.", "Change the password, then the Secret."),
     ]),
     (Continue, Credentials, &[
-        (&["10000002"], "The login has expired.", ""),
+        (&["10000002"],
+         "The login has expired, or the web portal has answered it.", "If it lasts, check the port in `endpoint`."),
     ]),
     (Continue, Unsupported, &[
         (&["10000022"], "The site does not support the requested version of the API.", ""),
@@ -100,6 +102,9 @@ const TABLE: &[(Reaction, Reason, &[Row])] = &[
         (&["10300094"], "The VM is already running.", ""),
         (&["10300381"], "The file already exists.", ""),
         (&["10300451"], "The UUID exists: an earlier request created the VM.", ""),
+        (&["10420181"],
+         "The disk was expanded, but the running guest does not see it.",
+         "Replace the machine, or stop and start its VM."),
     ]),
     (Continue, Invalid, &[
         (&["10300323"], "The disk already has the requested size.", ""),
@@ -217,6 +222,9 @@ const TABLE: &[(Reaction, Reason, &[Row])] = &[
         (&["10000003"], "The user has no permission for the operation.", "Give the user the role `administrator`."),
         (&["10100103", "10100112", "10100342", "10100343"], "The user name or password is wrong.", USER),
         (&["10100108", "10100109"], "The password must be changed.", "Change the password, then the Secret."),
+        (&["10000041"],
+         "The site demands a new password, as it can of a new user.",
+         "Turn off the policy that demands a new password at the first login, then create the user again."),
         (&["10100353"], "The user is not activated.", USER),
         (&["10100354"], "The user has no role.", "Give the user the role `administrator`."),
     ]),
@@ -259,11 +267,19 @@ const TABLE: &[(Reaction, Reason, &[Row])] = &[
         (&["10300128"], "A scheduling rule with this name exists.", "Delete the rule."),
         (&["10300129"], "A VM of the scheduling rule is in another compute cluster.", "Move the VM back."),
         (&["10300137"], "The compute cluster has too many scheduling rules.", "Delete unused rules."),
-        (&["10300165"], "The system disk cannot be detached.", REPORT),
+        (&["10300165"],
+         "The system disk cannot be detached.",
+         "If another bus of the VM has a volume in slot 1, detach that at the site."),
         (&["10300246"], "The scheduling rule contradicts another one.", "Delete the other rule."),
         (&["10300320", "102212808"], "The VM must be stopped first.", "Stop the VM at the site."),
-        (&["10300321", "10300322", "10300324"],
-         "The disk cannot be expanded while it is attached like this.", "Expand the disk at the site."),
+        (&["10300321", "10300322"],
+         "The disk that is to be expanded is not attached to the VM.", "Check to which VM it is attached."),
+        (&["10300324"],
+         "A disk with a snapshot, or of a linked clone, cannot be expanded.",
+         "Delete the snapshot, or use a VM that is not a linked clone."),
+        (&["10420077"],
+         "A thick disk on NAS cannot be expanded while its VM runs.",
+         "Replace the machine: the disk is expanded before the next one starts."),
         (&["10300569"], "The guest does not support detaching disks while it runs.", "Stop the VM at the site."),
         (&["10410232"], "The file is in use.", "Remove the boot medium from the VM at the site."),
         (&["10420009", "10420142"], "The volume is attached to a VM.", "Detach the volume at the site."),
