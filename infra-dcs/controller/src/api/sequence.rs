@@ -8,7 +8,8 @@ pub fn sequence(data_disks: u32, declared: &PersistentDisk) -> Result<u32, Strin
     let bus = Some(bus_of(declared)).filter(|bus| !bus.is_empty()).unwrap_or("VIRTIO");
     let last = match bus {
         "VIRTIO" => 25,
-        "SCSI" => 60,
+        // Sites before release 8.10 have 60 slots, and refuse the others themselves.
+        "SCSI" => 128,
         "IDE" => 3,
         other => return Err(format!("pciType {other:?} is not supported; use VIRTIO, SCSI or IDE")),
     };
@@ -32,4 +33,10 @@ pub fn slot_of(sequence: u32, data_disks: u32) -> Option<i64> {
 /// Returns the declared bus of a disk, or an empty text if the adapter selects it.
 pub fn bus_of(declared: &PersistentDisk) -> &str {
     declared.pci_type.as_deref().unwrap_or_default()
+}
+
+/// Returns whether a disk with the `declared` bus may be on the bus that a site reports. Each bus has its own slots.
+/// Without a declaration, the bus is VIRTIO, or IDE at a site that lacks it.
+pub fn may_be_on(declared: &str, reported: &str) -> bool {
+    reported.is_empty() || declared == reported || (declared.is_empty() && reported != "SCSI")
 }

@@ -9,7 +9,11 @@
 use dcs_proto::v1;
 
 use super::shell::{fill, quoted};
-use crate::api::{machine::DiskSpec, pool::PersistentDisk, sequence::sequence};
+use crate::api::{
+    machine::DiskSpec,
+    pool::PersistentDisk,
+    sequence::{bus_of, may_be_on, sequence},
+};
 
 const SCRIPT: &str = include_str!("disk-setup.sh");
 /// File system of disks that have a mount point but no format.
@@ -46,8 +50,10 @@ pub enum Role {
 /// A disk that the guest sets up, or must tell from those.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Disk {
-    /// Sequence number in the VM; the system disk has 1.
+    /// Number by which the script knows the disk. For a declared one, it is its sequence number.
     pub sequence: u32,
+    /// Declared bus; empty if the adapter selects it.
+    pub bus: String,
     /// Size in GiB.
     pub size_gib: u64,
     /// Mount point. Without one, the disk is not mounted; if it has no format either, it is not formatted.
@@ -77,6 +83,7 @@ pub fn of_template(disks: &[DiskSpec]) -> Vec<Disk> {
     data.zip(SYSTEM + 1..)
         .map(|(disk, sequence)| Disk {
             sequence,
+            bus: String::new(),
             size_gib: u64::try_from(disk.quantity).unwrap_or_default(),
             path: disk.path.clone(),
             format: disk.format.clone(),
@@ -94,6 +101,7 @@ pub fn of_entry(disks: &[PersistentDisk], data_disks: u32, holds_data: impl Fn(i
     let disk = |disk: &PersistentDisk| {
         Some(Disk {
             sequence: sequence(data_disks, disk).ok()?,
+            bus: bus_of(disk).to_owned(),
             size_gib: disk.size_gib(),
             path: disk.path.clone(),
             format: disk.format.clone(),
@@ -108,12 +116,25 @@ pub fn of_entry(disks: &[PersistentDisk], data_disks: u32, holds_data: impl Fn(i
 
 /// Completes declared disks with the serial numbers and sizes that the site reports, and adds the VM's other data disks.
 pub fn as_attached(mut disks: Vec<Disk>, attached: &[v1::Disk]) -> Vec<Disk> {
-    for actual in attached.iter().filter(|actual| actual.sequence > SYSTEM) {
-        let (sequence, size_gib, serial) = (actual.sequence, actual.size_gib, actual.serial.clone());
-        match disks.iter_mut().find(|disk| disk.sequence == sequence) {
-            Some(disk) => (disk.size_gib, disk.serial) = (size_gib.max(disk.size_gib), serial),
-            None => disks.push(Disk { sequence, size_gib, serial, ..Disk::default() }),
+    // The system disk is listed before the disks in the first slot of other buses.
+    let system = attached.iter().position(|actual| actual.sequence == SYSTEM);
+    let mut others: Vec<_> = attached.iter().collect();
+    if let Some(system) = system {
+        others.remove(system);
+    }
+    for disk in &mut disks {
+        let in_slot = others.iter().enumerate().filter(|(_, actual)| actual.sequence == disk.sequence);
+        let is_persistent = disk.slot().is_some();
+        if let Some((index, _)) = in_slot.min_by_key(|(_, actual)| is_persistent && !may_be_on(&disk.bus, &actual.bus))
+        {
+            let actual = others.remove(index);
+            (disk.size_gib, disk.serial) = (actual.size_gib.max(disk.size_gib), actual.serial.clone());
         }
+    }
+    for actual in others {
+        let is_free = |number: &u32| disks.iter().all(|disk| disk.sequence != *number);
+        let sequence = (actual.sequence.max(SYSTEM + 1)..u32::MAX).find(is_free).unwrap_or(u32::MAX);
+        disks.push(Disk { sequence, size_gib: actual.size_gib, serial: actual.serial.clone(), ..Disk::default() });
     }
     disks
 }

@@ -98,6 +98,9 @@ pub struct DiskRecord {
     /// still be pending.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left: Option<String>,
+    /// URN of the VM whose guest has kept the earlier size when the volume was expanded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub old_size_in: Option<String>,
     /// Whether a guest has used the disk. If so, a missing file system means that data was lost.
     #[serde(skip_serializing_if = "is_false")]
     pub used: bool,

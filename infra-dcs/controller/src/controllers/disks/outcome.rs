@@ -24,6 +24,9 @@ pub fn after_call(record: &DiskRecord, call: &Call, answer: &Answer, now: Timest
         // A mark is written once: a site that refuses it or does not store it would do so again.
         (Call::Mark { .. }, Err(error)) if !refused(error, now).grave => record,
         (Call::Mark { management, .. }, _) => DiskRecord { marked_for: management.clone(), ..record },
+        (Call::Grow { vm, .. }, Ok(task)) if task.needs_power_cycle => {
+            DiskRecord { old_size_in: Some(vm.clone()), task: None, failure: None, ..record }
+        }
         (_, Ok(task)) => DiskRecord { task: task_of(task, work_of(call), now), failure: None, ..record },
         // The volume may exist although the call failed. The recorded attempt makes the next reconciles search for it.
         (Call::Create, Err(error)) if is_uncertain(error.reason) => record,

@@ -284,6 +284,23 @@ fn rejects_invalid_input_with_reason() {
 }
 
 #[test]
+fn tells_disks_in_the_same_slot_of_different_buses_apart() {
+    for (bus, expected) in [(Some("SCSI"), "SCSI-2"), (None, "VIRTIO-2")] {
+        let entry = [pool::PersistentDisk { pci_type: bus.map(str::to_owned), ..pool::PersistentDisk::default() }];
+        let attached = [("VIRTIO", 1), ("VIRTIO", 2), ("SCSI", 1), ("SCSI", 2)].map(|(bus, sequence)| v1::Disk {
+            sequence,
+            bus: bus.into(),
+            serial: format!("{bus}-{sequence}"),
+            ..Default::default()
+        });
+        let found = disks::as_attached(disks::of_entry(&entry, 0, |_| false), &attached);
+        assert_eq!((found[0].slot(), found[0].serial.as_str()), (Some(0), expected));
+        let numbers: std::collections::BTreeSet<_> = found.iter().map(|disk| disk.sequence).collect();
+        assert_eq!(Vec::from_iter(numbers), [2, 3, 4], "the script knows each data disk by its own number");
+    }
+}
+
+#[test]
 fn lists_disks_as_the_vm_has_them() {
     let persistent = |slot: i64, path: Option<&str>, options: &[&str]| pool::PersistentDisk {
         slot,

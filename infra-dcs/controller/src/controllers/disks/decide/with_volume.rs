@@ -11,7 +11,7 @@ use super::{
 use crate::{
     api::{
         pool::{DiskPhase, PersistentDisk},
-        sequence::{bus_of, sequence},
+        sequence::{bus_of, may_be_on, sequence},
     },
     records::{
         disks::{DiskRecord, Work},
@@ -76,7 +76,8 @@ fn handle_detached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume) 
             Ok(Progress::Failed(_) | Progress::Over) if is_desired => {}
             Ok(_) => {
                 let freed = Some(facts.now);
-                let record = DiskRecord { vm: None, freed, task: None, failure: None, ..record.clone() };
+                let record =
+                    DiskRecord { vm: None, old_size_in: None, freed, task: None, failure: None, ..record.clone() };
                 return handle_detached(facts, &record, volume);
             }
         }
@@ -145,7 +146,8 @@ fn attach(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, to: (&str
         let message = format!("waiting for the volume ({}) and the VM ({})", volume.status_text, machine.state_text);
         return plan(record, DiskPhase::Available).error(message).requeue_after(SOON).build();
     }
-    if let Some(other) = machine.disks.iter().find(|disk| disk.sequence == sequence && disk.volume_urn != volume.urn) {
+    let has_slot = |disk: &&v1::Disk| disk.sequence == sequence && may_be_on(bus, &disk.bus);
+    if let Some(other) = machine.disks.iter().filter(has_slot).find(|disk| disk.volume_urn != volume.urn) {
         let message = format!(
             "VM {} already has disk {} with sequence number {sequence}; detach that disk in DCS",
             machine.name, other.name
@@ -169,6 +171,11 @@ fn attach(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, to: (&str
 
 /// Handles an attached volume. `vm` is the VM to which it should be attached.
 fn handle_attached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, vm: &str) -> Decision {
+    let record = &match after_expansion(facts, record, volume, vm) {
+        Err(fact) => return Decision::Need(fact),
+        Ok(None) => return plan(record, DiskPhase::Attached).requeue_after(SOON).build(),
+        Ok(Some(record)) => record,
+    };
     let is_settled = facts.status.is_some_and(|status| {
         status.phase == Some(DiskPhase::Attached) && status.attached_vm_urn.as_deref() == Some(vm)
     });
@@ -205,6 +212,26 @@ fn handle_attached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, 
     }
 }
 
+/// Returns the record after the task that has expanded a volume, or `None` while only the end of that task is missing.
+/// The volume does not show whether the guest sees its size.
+fn after_expansion(
+    facts: &Facts<'_>,
+    record: &DiskRecord,
+    volume: &v1::Volume,
+    vm: &str,
+) -> Result<Option<DiskRecord>, Fact> {
+    if !matches!(facts.attachment, DesiredAttachment::Attach { .. }) {
+        return Ok(Some(record.clone()));
+    }
+    Ok(match progress(facts, record, Work::Grow)? {
+        Progress::Running | Progress::Unreadable(_) if desired_growth(facts, volume).is_none() => None,
+        _ if matches!(&facts.task, Reading::Known(task) if task.needs_power_cycle) => {
+            Some(DiskRecord { old_size_in: Some(vm.to_owned()), ..record.clone() })
+        }
+        _ => Some(record.clone()),
+    })
+}
+
 /// Returns the size to which the volume must be expanded.
 fn desired_growth(facts: &Facts<'_>, volume: &v1::Volume) -> Option<u64> {
     let is_used = matches!(facts.attachment, DesiredAttachment::Attach { .. });
@@ -233,7 +260,13 @@ fn grow(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, vm: &str, g
 }
 
 fn attached(record: &DiskRecord) -> PlanBuilder {
-    plan(&DiskRecord { task: None, failure: None, ..record.clone() }, DiskPhase::Attached)
+    let attached = plan(&DiskRecord { task: None, failure: None, ..record.clone() }, DiskPhase::Attached);
+    if record.old_size_in.is_none() || record.old_size_in != record.vm {
+        return attached;
+    }
+    attached.error(
+        "the volume was expanded, but its guest sees that only once the VM has been stopped and started, or replaced",
+    )
 }
 
 /// Handles a volume that is attached, but not to the expected VM: reads the VMs to which it is attached.

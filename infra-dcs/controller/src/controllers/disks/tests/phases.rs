@@ -254,7 +254,8 @@ fn assigns_sequence_numbers_after_data_disks() {
     assert!(sequence(3, &on(21, None)).is_err());
     assert_eq!(sequence(0, &on(1, Some("IDE"))), Ok(3));
     assert!(sequence(1, &on(1, Some("IDE"))).is_err());
-    assert_eq!(sequence(3, &on(55, Some("SCSI"))), Ok(60));
+    assert_eq!(sequence(3, &on(123, Some("SCSI"))), Ok(128));
+    assert!(sequence(3, &on(124, Some("SCSI"))).is_err());
     assert!(sequence(3, &on(0, Some("NVME"))).is_err());
     assert!(sequence(3, &on(i64::MAX, None)).is_err());
 }
@@ -294,6 +295,52 @@ fn expands_volume_once_despite_crashes(
     fixture.settle();
     assert_eq!((fixture.phase(), fixture.error(), fixture.site.calls), (Some(DiskPhase::Attached), String::new(), 1));
     assert_eq!((fixture.site.volumes[0].size_gib, fixture.record.unwrap().size), (60, 60));
+}
+
+#[rstest]
+#[case::other_bus(None, "SCSI", true)]
+#[case::other_than_declared(Some("SCSI"), "VIRTIO", true)]
+#[case::declared_bus(Some("SCSI"), "SCSI", false)]
+#[case::default_of_some_sites(None, "IDE", false)]
+fn attaches_volume_unless_its_slot_is_taken_on_its_bus(
+    #[case] declared: Option<&str>,
+    #[case] taken: &str,
+    #[case] expected: bool,
+) {
+    let mut fixture = Fixture::available().but(|fixture| fixture.attachment = attach("urn:vm"));
+    fixture.declared.as_mut().unwrap().pci_type = declared.map(str::to_owned);
+    let other = v1::Disk { volume_urn: "urn:other".into(), sequence: 4, bus: taken.into(), ..v1::Disk::default() };
+    fixture.site.vm("urn:vm").unwrap().disks.push(other);
+    assert_eq!((fixture.plan().call.is_some(), fixture.error().starts_with("SequenceTaken")), (expected, !expected));
+}
+
+#[rstest]
+fn reports_size_that_the_guest_does_not_see_until_the_vm_is_replaced(#[values(true, false)] has_task: bool) {
+    let mut fixture = Fixture::attached();
+    fixture.settle();
+    fixture.declared.as_mut().unwrap().quantity_gb = 60;
+    let call = fixture.plan().call.unwrap();
+    fixture.reconcile(CrashPoint::Never);
+    // The volume has its size before the task ends.
+    fixture.site.volume("urn:v").unwrap().size_gib = 60;
+    fixture.reconcile(CrashPoint::Never);
+    fixture.site.finish(true);
+    if has_task {
+        fixture.site.tasks[0].0.needs_power_cycle = true;
+    } else {
+        let answer = Ok(v1::Task { needs_power_cycle: true, ..v1::Task::default() });
+        fixture.record = fixture.record.map(|record| after_call(&record, &call, &answer, fixture.now));
+    }
+    fixture.settle();
+    assert_eq!((fixture.phase(), fixture.site.calls), (Some(DiskPhase::Attached), 1));
+    assert!(fixture.error().contains("stopped and started"), "{}", fixture.error());
+
+    fixture.attachment = detach("urn:vm");
+    fixture.settle();
+    fixture.site.add_vm("urn:next", PowerState::Stopped);
+    fixture.attachment = attach("urn:next");
+    fixture.settle();
+    assert_eq!((fixture.phase(), fixture.error()), (Some(DiskPhase::Attached), String::new()));
 }
 
 #[test]
