@@ -129,6 +129,9 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
         );
         let contents = newest(&meant, options.at).await.with_context(|| full.clone())?;
         println!("{full}: {} objects of {}", contents.objects.len(), contents.time);
+        if let Some(prerequisite) = prerequisite(&contents).filter(|_| !options.rehearsal) {
+            println!("  {prerequisite}");
+        }
         compare(&contents, options).await?;
         exported.push(contents);
     }
@@ -143,6 +146,15 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
     println!("{next}, and then delete the directory:");
     println!("  clusterctl move --from-directory {}", to.display());
     Ok(())
+}
+
+/// Returns what the new management cluster needs beside the objects.
+fn prerequisite(contents: &Contents) -> Option<String> {
+    let (identity, namespace) = (Objects(&contents.objects).identity()?, &contents.origin.namespace);
+    Some(format!(
+        "An administrator must first create DCSClusterIdentity {identity} with its Secret, and allow namespace {namespace} \
+         in it. Backups contain neither."
+    ))
 }
 
 fn path_of(origin: &Origin) -> String {
@@ -290,6 +302,17 @@ mod tests {
         assert_eq!(files["DCSMachineTemplate_n_t.yaml"]["metadata"]["ownerReferences"], json!([{"uid": "c"}]));
         assert_eq!(files["Secret_n_key.yaml"]["data"]["key"], STANDARD.encode("k"));
         assert!(files.values().all(|object| object["metadata"]["labels"][MOVE] == ""));
+    }
+
+    #[test]
+    fn names_the_identity_that_must_be_created() {
+        let needed = |spec: Value| {
+            let origin = Origin { namespace: "n".into(), cluster: "c".into(), authority: "a".into() };
+            let objects = vec![object("DCSCluster", "c", &spec, &[])];
+            prerequisite(&Contents { origin, time: Timestamp::UNIX_EPOCH, database: None, objects })
+        };
+        assert!(needed(json!({"identityRef": {"name": "blue"}})).unwrap().contains("DCSClusterIdentity blue with"));
+        assert_eq!(needed(json!({"identityRef": {"name": ""}, "credentialSecretRef": {"name": "s"}})), None);
     }
 
     #[test]

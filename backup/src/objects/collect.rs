@@ -14,7 +14,10 @@ use manager::ObjectKey;
 use operations::EtcdBackup;
 use serde_json::{Value, json};
 
-use super::references::{self, ADDONS, CORE, IPAM, Reference};
+use super::{
+    items,
+    references::{self, ADDONS, CORE, IDENTITY, IPAM, Reference},
+};
 use crate::problem::{Reason, Result};
 
 /// Kinds that nothing refers to. They are found by the label of the cluster.
@@ -66,7 +69,12 @@ pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>>
     if found.get(&cluster).is_none_or(|cluster| !cluster["metadata"]["deletionTimestamp"].is_null()) {
         return Err(Reason::ClusterUnavailable.because(format!("Cluster {name} is being deleted")));
     }
-    Ok(found.into_values().collect())
+    Ok(found.into_values().filter(|object| !is_of_identity(object)).collect())
+}
+
+/// Returns whether an object is the Secret of an identity. A cluster in the namespace of the provider can refer to it.
+fn is_of_identity(object: &Value) -> bool {
+    items(object, "/metadata/ownerReferences").any(|owner| owner["kind"] == IDENTITY)
 }
 
 fn with_type(object: DynamicObject, resource: &ApiResource) -> Value {
@@ -115,5 +123,39 @@ impl Kinds<'_> {
                 group => Some(group?),
             }),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cluster_api::v1beta2::{Cluster, Machine};
+    use kube::{CustomResourceExt, api::PostParams};
+    use kube_model::{NumberedSources, Options, Server, transport::HttpServer};
+    use serde_json::from_value;
+
+    use super::*;
+    use crate::objects::Objects;
+
+    #[tokio::test]
+    async fn omits_the_secret_of_an_identity() {
+        let options = Options { collects_at_once: false, ..Options::default() };
+        let server = Arc::new(Server::new(Arc::new(NumberedSources::default()), options));
+        assert!([Cluster::crd(), Machine::crd()].iter().all(|kind| server.install_definition(&json!(kind))));
+        let (client, create) = (Client::new(HttpServer::new(server, "v1.36.3"), "default"), PostParams::default());
+        let cluster = Cluster::new("c", Default::default());
+        Api::default_namespaced(client.clone()).create(&create, &cluster).await.unwrap();
+        for (name, kind) in [("c-ca", "Cluster"), ("site", IDENTITY)] {
+            let owner = json!({"apiVersion": "a/v1", "kind": kind, "name": "o", "uid": "u"});
+            let secret: Secret = from_value(json!({"metadata": {"name": name, "ownerReferences": [owner]}})).unwrap();
+            Api::default_namespaced(client.clone()).create(&create, &secret).await.unwrap();
+        }
+        let s3 = json!({"endpoint": "https://127.0.0.1", "bucket": "b", "secretName": "site"});
+        let spec = json!({"clusterName": "c", "keySecretName": "key", "s3": s3});
+        let backup = from_value(json!({"metadata": {"name": "b", "namespace": "default"}, "spec": spec})).unwrap();
+        let objects = collect(&client, &backup).await.unwrap();
+        let secrets: Vec<_> = Objects(&objects).of_kind("Secret").map(|secret| &secret["metadata"]["name"]).collect();
+        assert_eq!(secrets, ["c-ca"]);
     }
 }

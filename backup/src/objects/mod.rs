@@ -50,6 +50,11 @@ impl<'a> Objects<'a> {
         self.of_kind("Cluster").next().map_or("", |cluster| text(cluster, "/metadata/name"))
     }
 
+    /// Returns the name of the `DCSClusterIdentity` of the cluster, which is not among the objects.
+    pub fn identity(self) -> Option<&'a str> {
+        references::identity_name(&self.of_kind("DCSCluster").next()?["spec"])
+    }
+
     pub fn has_external_etcd(self) -> bool {
         self.kubeadm().pointer("/clusterConfiguration/etcd/external").is_some()
     }

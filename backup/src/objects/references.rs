@@ -12,6 +12,14 @@ const INFRASTRUCTURE: &str = "infrastructure.cluster.x-k8s.io";
 pub const GROUPS: [&str; 6] =
     [CORE, ADDONS, IPAM, INFRASTRUCTURE, "bootstrap.cluster.x-k8s.io", "controlplane.cluster.x-k8s.io"];
 
+/// Kind with the login of several teams. A team can read its backups, so they contain neither it nor its Secret.
+pub const IDENTITY: &str = "DCSClusterIdentity";
+
+/// Returns the name of the identity in the spec of a `DCSCluster`.
+pub fn identity_name(spec: &Value) -> Option<&str> {
+    Some(text(spec, "/identityRef/name")).filter(|name| !name.is_empty())
+}
+
 /// Fields that name an object without its kind: field, group, kind.
 const IMPLIED: [(&str, &str, &str); 9] = [
     ("secret", "", "Secret"),
@@ -59,7 +67,11 @@ pub fn of(object: &Value, home: &str) -> Vec<Reference> {
                 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
         };
         let is_shared = it.kind == "ClusterClass" || it.kind.ends_with("Template");
-        is_known && is_name(&it.name) && is_name(&it.namespace) && (it.namespace == home || is_shared)
+        is_known
+            && it.kind != IDENTITY
+            && is_name(&it.name)
+            && is_name(&it.namespace)
+            && (it.namespace == home || is_shared)
     });
     found
 }
@@ -74,7 +86,13 @@ fn walk(field: &str, value: &Value, namespace: &str, found: &mut Vec<Reference>)
         found.push(Reference::new(group, kind, other.unwrap_or(namespace), name));
     }
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(field, value)| walk(field, value, namespace, found)),
+        Value::Object(fields) => {
+            // The Secret that an identity has replaced may still have the same password.
+            let is_used = |field: &str| field != "credentialSecretRef" || identity_name(value).is_none();
+            for (field, value) in fields.iter().filter(|(field, _)| is_used(field)) {
+                walk(field, value, namespace, found);
+            }
+        }
         Value::Array(items) => items.iter().for_each(|item| walk("", item, namespace, found)),
         _ => {}
     }
@@ -103,6 +121,16 @@ mod tests {
             "other": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"},
         });
         assert_eq!(found("home", &spec), ["ClusterClass shared/class", "DCSCluster home/c", "Secret home/file"]);
+    }
+
+    #[test]
+    fn follows_no_reference_to_an_identity_or_the_secret_that_it_replaces() {
+        let spec = |identity: &str| {
+            json!({"identityRef": {"name": identity}, "credentialSecretRef": {"name": "s"},
+                "other": {"apiGroup": INFRASTRUCTURE, "kind": IDENTITY, "name": "blue"}})
+        };
+        assert_eq!(found("home", &spec("blue")), [""; 0]);
+        assert_eq!(found("home", &spec("")), ["Secret home/s"]);
     }
 
     #[test]
