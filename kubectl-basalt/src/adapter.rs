@@ -57,6 +57,11 @@ impl Adapter {
         }
     }
 
+    /// Returns the namespace of the provider.
+    pub fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
     /// Runs a command of the adapter. Returns its output in JSON.
     pub async fn run(&self, command: &str, input: &[u8]) -> Result<String> {
         let output = timeout(TIMEOUT, self.execute(command, input)).await;

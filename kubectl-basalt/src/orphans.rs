@@ -8,18 +8,52 @@ use std::{
     fmt::{self, Write},
 };
 
-use kube::ResourceExt;
+use kube::{ResourceExt, core::DynamicObject};
 use serde::{Deserialize, Serialize};
 
 use crate::object::{ObjectReference, Objects, condition, text};
 
+/// The login that a `DCSCluster` names.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Login {
+    /// A Secret in its namespace.
+    Secret {
+        /// Secret with the credentials.
+        secret: ObjectReference,
+        /// ID of the site; empty if the Secret selects it.
+        site: String,
+    },
+    /// The `DCSClusterIdentity` with this name, which selects the Secret and the site.
+    Identity(String),
+}
+
+impl Login {
+    /// Returns the login of a `DCSCluster`.
+    pub fn of(cluster: &DynamicObject) -> Option<Self> {
+        let name = |field| Some(text(cluster, field).to_owned()).filter(|name| !name.is_empty());
+        if let Some(identity) = name("/spec/identityRef/name") {
+            return Some(Self::Identity(identity));
+        }
+        let (namespace, name) = (cluster.namespace().unwrap_or_default(), name("/spec/credentialSecretRef/name")?);
+        let secret = ObjectReference { kind: "Secret".to_owned(), namespace, name };
+        Some(Self::Secret { secret, site: text(cluster, "/spec/site").to_owned() })
+    }
+}
+
+impl fmt::Display for Login {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Secret { secret, .. } => write!(formatter, "Secret {}/{}", secret.namespace, secret.name),
+            Self::Identity(name) => write!(formatter, "DCSClusterIdentity {name}"),
+        }
+    }
+}
+
 /// A site to compare, as a `DCSCluster` names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Site {
-    /// Secret with the credentials.
-    pub secret: ObjectReference,
-    /// ID of the site; empty if the Secret selects it.
-    pub id: String,
+    /// Source of the credentials.
+    pub login: Login,
     /// Why the site refuses the credentials. Another login could lock the user.
     pub refusal: Option<String>,
 }
@@ -28,20 +62,11 @@ pub struct Site {
 pub fn sites(objects: &Objects, namespace: Option<&str>) -> BTreeSet<Site> {
     let clusters = objects.of_kind("DCSCluster");
     let selected = clusters.filter(|cluster| namespace.is_none_or(|name| cluster.namespace().as_deref() == Some(name)));
-    let sites = selected.map(|cluster| {
-        let secret = ObjectReference {
-            kind: "Secret".to_owned(),
-            namespace: cluster.namespace().unwrap_or_default(),
-            name: text(cluster, "/spec/credentialSecretRef/name").to_owned(),
-        };
-        let login = condition(cluster, "CredentialsValid").filter(|login| login.status == "False");
-        Site {
-            secret,
-            id: text(cluster, "/spec/site").to_owned(),
-            refusal: login.map(|login| login.message.to_owned()),
-        }
+    let sites = selected.filter_map(|cluster| {
+        let refusal = condition(cluster, "CredentialsValid").filter(|login| login.status == "False");
+        Some(Site { login: Login::of(cluster)?, refusal: refusal.map(|login| login.message.to_owned()) })
     });
-    sites.filter(|site| !site.secret.name.is_empty()).collect()
+    sites.collect()
 }
 
 /// An object at a site.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashSet},
+    fmt::Debug,
     io::{self, IsTerminal},
 };
 
@@ -9,13 +10,14 @@ use anyhow::{Context, Result, bail};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
     Api, Client, Error,
-    core::{DynamicObject, ObjectList},
+    core::{ApiResource, DynamicObject, GroupVersionKind, ObjectList},
 };
 use kubectl_basalt::{
     doctor::sites::Sites,
-    object::Objects,
-    orphans::{self, Site},
+    object::{Objects, text},
+    orphans::{self, Login, Site},
 };
+use serde::de::DeserializeOwned;
 
 use crate::{adapter::Adapter, read};
 
@@ -77,12 +79,12 @@ async fn run_at_each(
     let adapter = Adapter::find(client).await?;
     let (mut done, mut unreadable) = (HashSet::new(), Vec::new());
     for site in sites {
-        let name = format!("site of Secret {}/{}", site.secret.namespace, site.secret.name);
+        let name = format!("site of {}", site.login);
         let result = async {
             if let Some(refusal) = &site.refusal {
                 bail!("{refusal}");
             }
-            let secret = credentials(client, site).await?;
+            let secret = credentials(client, &adapter, &site.login).await?;
             if !done.contains(&destination(&secret)) {
                 if io::stderr().is_terminal() {
                     eprintln!("Running `{command}` for the {name} …");
@@ -100,17 +102,30 @@ async fn run_at_each(
     Ok(unreadable)
 }
 
-/// Reads the Secret of a site, with the ID of the site.
-async fn credentials(client: &Client, site: &Site) -> Result<Secret> {
-    let api: Api<Secret> = Api::namespaced(client.clone(), &site.secret.namespace);
-    let mut secret = match api.get(&site.secret.name).await {
-        Err(Error::Api(status)) if status.code == 403 => bail!("the right to get it is missing"),
-        result => result?,
+/// Reads the Secret of a site, with the ID of the site. The Secrets of identities are in the namespace of the adapter.
+async fn credentials(client: &Client, adapter: &Adapter, login: &Login) -> Result<Secret> {
+    let (namespace, name, site) = match login {
+        Login::Secret { secret, site } => (secret.namespace.as_str(), secret.name.clone(), site.clone()),
+        Login::Identity(name) => {
+            let kind = GroupVersionKind::gvk(read::INFRASTRUCTURE, "v1beta1", "DCSClusterIdentity");
+            let identity: DynamicObject =
+                get(Api::all_with(client.clone(), &ApiResource::from_gvk(&kind)), name).await?;
+            let field = |pointer| text(&identity, pointer).to_owned();
+            (adapter.namespace(), field("/spec/secretName"), field("/spec/site"))
+        }
     };
-    if !site.id.is_empty() {
-        secret.string_data = Some([("site".to_owned(), site.id.clone())].into());
+    let mut secret: Secret = get(Api::namespaced(client.clone(), namespace), &name).await?;
+    if !site.is_empty() {
+        secret.string_data = Some([("site".to_owned(), site)].into());
     }
     Ok(secret)
+}
+
+async fn get<K: Clone + Debug + DeserializeOwned>(api: Api<K>, name: &str) -> Result<K> {
+    match api.get(name).await {
+        Err(Error::Api(status)) if status.code == 403 => bail!("the right to get it is missing"),
+        result => Ok(result?),
+    }
 }
 
 /// Returns the endpoint and the site that a Secret selects. The values identify a site, and must not be printed.

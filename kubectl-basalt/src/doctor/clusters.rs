@@ -10,6 +10,7 @@ use super::{Found, Level, listed, name};
 use crate::{
     cluster::ClusterView,
     object::{ObjectReference, Objects, condition, created, is_true, kind, number, text},
+    orphans::Login,
     recovery,
 };
 
@@ -183,10 +184,10 @@ pub fn required_secrets(objects: &Objects) -> Vec<ObjectReference> {
             }
         }
         let infrastructure = objects.referenced(cluster, "/spec/infrastructureRef");
-        if let Some(login) = infrastructure.map(|object| text(object, "/spec/credentialSecretRef/name")) {
-            add(login.to_owned());
+        // The check `credentials` covers the Secret of an identity, which a team cannot read.
+        if let Some(Login::Secret { secret, .. }) = infrastructure.and_then(Login::of) {
+            add(secret.name);
         }
     }
-    names.retain(|secret| !secret.name.is_empty());
     names
 }

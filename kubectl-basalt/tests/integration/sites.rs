@@ -30,7 +30,14 @@ fn answer(path: &str) -> Option<Value> {
             "status": {"conditions": [{"type": "CredentialsValid", "status": login, "message": "the site refused it"}]},
         })
     };
+    let with_identity = |name: &str, identity: &str| {
+        let mut cluster = cluster(name, "replaced", "True");
+        (cluster["spec"]["identityRef"], cluster["spec"]["site"]) = (json!({"name": identity}), json!("of the team"));
+        cluster
+    };
     let clusters = [
+        with_identity("f", "blue"),
+        with_identity("g", "red"),
         cluster("a", "login", "True"),
         cluster("b", "login", "True"),
         cluster("c", "copy", "True"),
@@ -60,8 +67,11 @@ fn answer(path: &str) -> Option<Value> {
             json!({"metadata": {}, "items": [{"metadata": {"name": "d", "namespace": "p"}, "spec": spec}]})
         }
         "pods" => json!({"metadata": {}, "items": [pod("old", "False"), pod("new", "True")]}),
+        "blue" if path.contains("/v1beta1/dcsclusteridentities/") => {
+            json!({"spec": {"secretName": "shared", "site": "S"}})
+        }
         // The values are "https://a" and the password.
-        "login" | "copy" => json!({
+        "login" | "copy" | "shared" if (name == "shared") == path.contains("/namespaces/p/") => json!({
             "kind": "Secret", "metadata": {"name": name},
             "data": {"endpoint": "aHR0cHM6Ly9h", "authKey": "Y2FuYXJ5LTVkMWU="},
         }),
@@ -166,12 +176,14 @@ S     rule  capi-n-x-cp of compute cluster c  a DCSCluster with this rule
 NOT COMPARED  site S: 2 volumes
 NOT READ  site of Secret n/forbidden: the right to get it is missing
 NOT READ  site of Secret n/wrong: the site refused it
+NOT READ  site of DCSClusterIdentity red: the right to get it is missing
 Objects without owner: 2. Nothing was changed.
 Rules and boot media only have a name, and may belong to another management cluster.
 ";
     assert_eq!((text.as_str(), output.status.code()), (expected, Some(1)));
-    // 4 lists, the Namespace, the Deployments, the Pods, 3 Secrets, and one command for two Secrets with the same site.
-    assert_eq!(connections, 11);
+    // 4 lists, the Namespace, the Deployments, the Pods, 2 identities, 4 Secrets, and one command for three
+    // Secrets with the same site.
+    assert_eq!(connections, 14);
     let (output, _) = run(Some(FOUND), &["orphans", "--output", "json"]).await;
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&report["orphans"][0]["site"], &report["unreadable"][1]).0, &json!("S"));
