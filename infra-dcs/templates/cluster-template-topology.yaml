@@ -41,6 +41,9 @@ spec:
         ${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/vrid: }${DCS_CONTROL_PLANE_VRID}
     - name: credentialsSecret
       value: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
+    # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
+    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/- name: identity}
+      ${DCS_IDENTITY/${DCS_IDENTITY:=-}/value: !!str }${DCS_IDENTITY}
     - name: vmTemplate
       value: |2-
         ${DCS_VM_TEMPLATE}

@@ -46,6 +46,9 @@ spec:
   failureDomains: ${DCS_FAILURE_DOMAINS:=[]}
   credentialSecretRef:
     name: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
+  # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
+  ${DCS_IDENTITY/${DCS_IDENTITY:=-}/identityRef:}
+    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/name: !!str }${DCS_IDENTITY}
   networkType: kube-ovn # has no effect
 ---
 apiVersion: controlplane.cluster.x-k8s.io/v1beta2
@@ -175,6 +178,8 @@ kind: DCSMachineTemplate
 metadata:
   name: ${CLUSTER_NAME}-control-plane
   namespace: !!str ${NAMESPACE}
+  labels:
+    cluster.x-k8s.io/cluster-name: "${CLUSTER_NAME}"
 spec:
   template:
     spec:
@@ -238,6 +243,8 @@ kind: DCSMachineTemplate
 metadata:
   name: ${CLUSTER_NAME}-workers
   namespace: !!str ${NAMESPACE}
+  labels:
+    cluster.x-k8s.io/cluster-name: "${CLUSTER_NAME}"
 spec:
   template:
     spec:

@@ -101,6 +101,12 @@ spec:
         type: string
         default: dcs-credentials
         description: Name of the Secret with the login for the site.
+  - name: identity
+    required: false
+    schema:
+      openAPIV3Schema:
+        type: string
+        description: Name of the DCSClusterIdentity with the login for the site. It replaces credentialsSecret.
   - name: vmTemplate
     required: true
     schema:
@@ -164,6 +170,19 @@ spec:
         path: /spec/template/spec/credentialSecretRef/name
         valueFrom:
           variable: credentialsSecret
+  - name: identity
+    enabledIf: "{{ if .identity }}true{{ end }}"
+    definitions:
+    - selector:
+        apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
+        kind: DCSClusterTemplate
+        matchResources:
+          infrastructureCluster: true
+      jsonPatches:
+      - op: add
+        path: /spec/template/spec/identityRef
+        valueFrom:
+          template: "name: {{ .identity | quote }}"
   - name: virtual-address
     enabledIf: "{{ if .controlPlaneEndpoint.vrid }}true{{ end }}"
     definitions:

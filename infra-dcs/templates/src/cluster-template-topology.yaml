@@ -25,6 +25,9 @@ spec:
         # include vrid.yaml
     - name: credentialsSecret
       value: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
+    # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
+    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/- name: identity}
+      ${DCS_IDENTITY/${DCS_IDENTITY:=-}/value: !!str }${DCS_IDENTITY}
     - name: vmTemplate
       value: |2-
         ${DCS_VM_TEMPLATE}

@@ -86,6 +86,12 @@ spec:
         type: string
         default: dcs-credentials
         description: Name of the Secret with the login for the site.
+  - name: identity
+    required: false
+    schema:
+      openAPIV3Schema:
+        type: string
+        description: Name of the DCSClusterIdentity with the login for the site. It replaces credentialsSecret.
   - name: vmTemplate
     required: true
     schema:
@@ -146,6 +152,16 @@ spec:
         path: /spec/template/spec/credentialSecretRef/name
         valueFrom:
           variable: credentialsSecret
+  - name: identity
+    enabledIf: "{{ if .identity }}true{{ end }}"
+    definitions:
+    - selector:
+        # include cluster-selector.yaml
+      jsonPatches:
+      - op: add
+        path: /spec/template/spec/identityRef
+        valueFrom:
+          template: "name: {{ .identity | quote }}"
   - name: virtual-address
     enabledIf: "{{ if .controlPlaneEndpoint.vrid }}true{{ end }}"
     definitions:

@@ -44,6 +44,7 @@ const TEXTS: &[(&str, &[&str])] = &[
     ("DCS_DNS_SERVERS", &["10.0.0.2", "10.0.0.2; fd00::", "::1"]),
     ("DCS_FLANNEL_IMAGE_REPOSITORY", REPOSITORIES),
     ("DCS_FOLDER", AT_SITE),
+    ("DCS_IDENTITY", NAMES),
     ("DCS_IMAGE_REPOSITORY", REPOSITORIES),
     ("DCS_NETWORK_PLUGIN", NAMES),
     ("DCS_POOL_API_GROUP", NAMES),

@@ -28,4 +28,7 @@ spec:
   failureDomains: ${DCS_FAILURE_DOMAINS:=[]}
   credentialSecretRef:
     name: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
+  # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
+  ${DCS_IDENTITY/${DCS_IDENTITY:=-}/identityRef:}
+    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/name: !!str }${DCS_IDENTITY}
   networkType: kube-ovn # has no effect

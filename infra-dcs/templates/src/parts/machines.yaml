@@ -3,6 +3,8 @@ kind: DCSMachineTemplate
 metadata:
   name: ${CLUSTER_NAME}-control-plane
   namespace: !!str ${NAMESPACE}
+  labels:
+    cluster.x-k8s.io/cluster-name: "${CLUSTER_NAME}"
 spec:
   template:
     spec:
@@ -22,6 +24,8 @@ kind: DCSMachineTemplate
 metadata:
   name: ${CLUSTER_NAME}-workers
   namespace: !!str ${NAMESPACE}
+  labels:
+    cluster.x-k8s.io/cluster-name: "${CLUSTER_NAME}"
 spec:
   template:
     spec:
