@@ -17,7 +17,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use xtask::{fleet::Managers, progress::Progress};
 
-use super::steps;
+use super::{steps, teams};
 use crate::{
     cluster::Shape,
     environment::Environment,
@@ -47,7 +47,8 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
         let finish = async {
             result?;
             invariants::hold(environment, &shape).await?;
-            steps::delete(environment, &shape, progress).await
+            steps::delete(environment, &shape, progress).await?;
+            teams::delete_identity(environment, &shape.namespace).await
         };
         tokio::join!(source.stop(), finish).1?;
     }
@@ -79,9 +80,12 @@ async fn replace_twice(environment: &mut Environment, shape: &mut Shape, progres
     add_worker(environment, shape, progress).await
 }
 
-/// Creates a cluster with `clusterctl generate cluster`.
+/// Creates a cluster with `clusterctl generate cluster`. It has an identity, which the move must copy.
 async fn create(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let list = manifests::list(&flavor::render(environment, shape, Flavor::Default, &[]).await?);
+    let mut objects =
+        flavor::render(environment, shape, Flavor::Default, &[("DCS_IDENTITY", &shape.namespace)]).await?;
+    teams::move_to_identity(&mut objects, &shape.namespace)?;
+    let list = manifests::list(&objects);
     // The following steps use the names of the published manifests.
     let name = &shape.name;
     let list = list.replace(&format!("{name}-control-plane"), &format!("{name}-kcp"));
@@ -103,6 +107,8 @@ async fn move_cluster(
     clusterctl(source, &["move", "--namespace", &shape.namespace, "--to-kubeconfig", &kubeconfig]).await?;
     steps::available(target, shape, progress).await?;
     only_marks_changed(target, shape, &before).await?;
+    // Other namespaces of the source may need the identity and its Secret.
+    teams::delete_identity(source, &shape.namespace).await?;
 
     let mut templates = shape.objects()?;
     templates.retain(|object| object["kind"] == TEMPLATE.2);

@@ -12,7 +12,7 @@ use kube::{
 use serde_json::{Value, json};
 use xtask::{paths, progress::Progress};
 
-use super::{clusterctl::persistent_volumes, ipam, placement, steps, workload::Kubectl};
+use super::{clusterctl::persistent_volumes, ipam, placement, steps, teams, workload::Kubectl};
 use crate::{
     cluster::Shape,
     environment::Environment,
@@ -82,9 +82,10 @@ async fn live(environment: &mut Environment, shapes: &[Shape], progress: &Progre
     for shape in shapes {
         steps::delete(environment, shape, progress).await?;
     }
-    Ok(())
+    teams::delete_identity(environment, &topology.namespace).await
 }
 
+/// The cluster of the ClusterClass has an identity.
 async fn create(environment: &Environment, default: &Shape, persistent: &Shape, topology: &Shape) -> Result<()> {
     let dns = default.network.address(0, 1).to_string();
     let worker_template = format!("basalt-node-{}", default.version);
@@ -112,9 +113,17 @@ async fn create(environment: &Environment, default: &Shape, persistent: &Shape, 
     for (shape, flavor, variables) in [
         (persistent, Flavor::PersistentDisks, distributed),
         (default, Flavor::Default, [&infrastructure[..], &machines].concat()),
-        (topology, Flavor::Topology, [&infrastructure[..], &[("DCS_NETWORK_PLUGIN", "none")]].concat()),
+        (
+            topology,
+            Flavor::Topology,
+            [&infrastructure[..], &[("DCS_NETWORK_PLUGIN", "none"), ("DCS_IDENTITY", &topology.namespace)]].concat(),
+        ),
     ] {
-        steps::apply_as_user(environment, &flavor::render(environment, shape, flavor, &variables).await?).await?;
+        let mut objects = flavor::render(environment, shape, flavor, &variables).await?;
+        if flavor == Flavor::Topology {
+            teams::move_to_identity(&mut objects, &shape.namespace)?;
+        }
+        steps::apply_as_user(environment, &objects).await?;
     }
     Ok(())
 }

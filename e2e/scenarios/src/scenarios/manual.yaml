@@ -53,6 +53,8 @@
   skip: The commands need real nodes. The scenarios in recovery/ run them.
 - page: docs/credentials.md
   skip: The command needs real nodes. The scenario that rotates all credentials runs it.
+- page: docs/teams.md
+  skip: The scenario "teams share a site" runs the commands for two teams.
 - page: docs/runbooks.md
   skip: >-
     The commands are for clusters with a failure, and most of them run on their machines. The scenarios in recovery/ run

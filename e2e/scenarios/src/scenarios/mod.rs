@@ -29,6 +29,7 @@ mod rotation;
 mod self_hosted;
 pub mod steps;
 mod takeover;
+mod teams;
 mod traces;
 mod upgrade;
 mod user;
@@ -120,6 +121,8 @@ enum Run {
     MoveDuringHandover,
     /// Take over a cluster of the published DCS provider.
     Takeover,
+    /// One team copies, restores and deletes the objects of another.
+    Teams,
     /// Restart a worker that hangs, and replace it when it hangs again.
     Remediation,
     /// Flux creates, changes and deletes a cluster.
@@ -328,6 +331,11 @@ const SCENARIOS: &[Scenario] = &[
         clusters: &[(18, 3, 1, BootFormat::Ignition)],
         run: Run::Released,
     },
+    Scenario {
+        name: "teams share a site",
+        clusters: &[(56, 1, 2, BootFormat::Ignition), (57, 0, 0, BootFormat::Ignition)],
+        run: Run::Teams,
+    },
     Scenario { name: "a lost quorum is named", clusters: &[(28, 3, 0, BootFormat::Ignition)], run: Run::LostQuorum },
     Scenario {
         name: "a year of one cluster, with rotation and recovery",
@@ -502,7 +510,7 @@ impl Scenario {
                 guests == Guests::Memory
             }
             Run::Outages | Run::SiteFaults | Run::Rehearsal => guests == Guests::Memory,
-            Run::AbortedRotation | Run::InPlace | Run::MachinePool => guests == Guests::Memory,
+            Run::AbortedRotation | Run::InPlace | Run::MachinePool | Run::Teams => guests == Guests::Memory,
             Run::Rollout { .. } | Run::Rotation | Run::Year | Run::ExternalEtcd | Run::ExternalAuthority => {
                 guests == Guests::Sandbox
             }
@@ -543,7 +551,7 @@ impl Scenario {
     fn needs_soak(&self, guests: Guests) -> bool {
         let needs_nodes = matches!(self.run, Run::CloudInit | Run::Conformance | Run::DefaultTemplate);
         matches!(self.run, Run::SingleCrashes | Run::Released | Run::LostQuorum | Run::AbortedRotation)
-            || matches!(self.run, Run::Outages | Run::SiteFaults | Run::Rehearsal)
+            || matches!(self.run, Run::Outages | Run::SiteFaults | Run::Rehearsal | Run::Teams)
             || guests != Guests::Memory && !needs_nodes
     }
 
@@ -552,6 +560,8 @@ impl Scenario {
             name: format!("c{index}"),
             namespace: if self.run == Run::Mistakes {
                 format!("{NAMESPACE}-deleted")
+            } else if self.run == Run::Teams {
+                format!("team-{number}")
             } else if number == 0 || number == 1 && self.run == Run::Flavors {
                 NAMESPACE.to_owned()
             } else {
@@ -601,6 +611,7 @@ impl Scenario {
             Run::Clusterctl => clusterctl::run(environment, shapes, progress).await?,
             Run::MoveDuringHandover => clusterctl::move_during_handover(environment, shapes, progress).await?,
             Run::Takeover => takeover::run(environment, shapes, progress).await?,
+            Run::Teams => teams::run(environment, shapes, progress).await?,
             Run::Remediation => remediation::run(environment, shapes, progress).await?,
             Run::GitOps => gitops::run(environment, &shapes[0], progress).await?,
             Run::Mistakes => mistakes::run(environment, &shapes[0], progress).await?,

@@ -1,4 +1,4 @@
-//! A user who runs the commands of the manual for backups, restores and rotations.
+//! A user who runs the commands of the manual for backups, restores, rotations and teams.
 
 use std::{
     env, fs,
@@ -20,7 +20,7 @@ use crate::{
     wait,
 };
 
-const PAGES: [&str; 3] = ["docs/backup.md", "docs/runbooks.md", "docs/credentials.md"];
+const PAGES: [&str; 4] = ["docs/backup.md", "docs/runbooks.md", "docs/credentials.md", "docs/teams.md"];
 
 pub struct User<'a> {
     pub shape: Shape,
