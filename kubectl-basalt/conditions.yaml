@@ -359,6 +359,13 @@ DCSMachine:
       waits: user
       cause: Several VMs of the machine are running.
       cure: Delete all but one in DCS.
+    AddressesContradict:
+      waits: user
+      cause: Two of the addresses and ranges of the machine and its cluster contradict each other, so no VM is created.
+      cure: >-
+        Correct the pool; with an IPAM provider, then delete the Machine. For other ranges or another endpoint, create the
+        cluster again. If your network allows these settings, annotate the DCSCluster with
+        infrastructure.cluster.x-k8s.io/accept-addresses=true.
     IPConflict:
       waits: user
       cause: Another VM, machine or load balancer already has the IP address.

@@ -12,11 +12,11 @@ use kube::{Resource, ResourceExt};
 use manager::{Informer, Manager, ObjectKey};
 
 use crate::{
-    api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation, cluster::virtual_address},
+    api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation},
     records::{
-        disks, ip_claims,
+        disks,
         machine::{MachineRecord, queue_order, queued_record},
-        nics::nics,
+        nics::{nics, of_vms_without_machine},
         restart::{RestartRequest, restart_request},
         unwritten::UnwrittenRecords,
     },
@@ -38,8 +38,9 @@ const BY_IDENTITY: &str = "identity";
 const BY_NAMESPACE: &str = "namespace";
 /// Index of `DCSMachine`s and pools by the IDs of the site tasks that they wait for.
 const BY_TASK: &str = "task";
-/// Index of `DCSMachine`s by the IP addresses of their NICs, of `DCSCluster`s by their virtual address, of pools by the
-/// addresses of retained VMs, and of `IPAddressClaim`s by `namespace/name` of their `IPAddress`.
+/// Index of `DCSMachine`s by the IP addresses of their NICs, of `DCSCluster`s by their endpoint, of pools by the
+/// addresses of VMs without a machine, of `IPAddress`es by theirs, and of `IPAddressClaim`s by `namespace/name` of their
+/// `IPAddress`.
 const BY_ADDRESS: &str = "address";
 /// Index of `DCSMachine`s by whether their VM is [`CREATING`] or [`WAITING`] for its creation.
 const BY_QUEUE: &str = "queue";
@@ -93,12 +94,10 @@ impl Caches {
         let pools = Informer::default()
             .index(BY_TASK, |pool| disk_records(pool).filter_map(|record| record.task).map(|task| task.id).collect())
             .index(BY_INFRA, infras_of_volumes)
-            .index(BY_ADDRESS, |pool| {
-                ip_claims::from_pool(pool).into_iter().filter(|(_, claim)| claim.retained).map(|(ip, _)| ip).collect()
-            });
+            .index(BY_ADDRESS, |pool| of_vms_without_machine(pool).into_iter().map(|(address, _)| address).collect());
         let infras = Informer::default()
             .index(BY_CLUSTER, labeled_cluster)
-            .index(BY_ADDRESS, |infra| virtual_address(infra).map(str::to_owned).into_iter().collect())
+            .index(BY_ADDRESS, |infra: &DCSCluster| vec![infra.spec.control_plane_load_balancer.host.clone()])
             .index(BY_IDENTITY, |infra| infra.spec.identity_name().map(str::to_owned).into_iter().collect())
             .index(BY_NAMESPACE, |infra| infra.spec.identity_name().and(infra.namespace()).into_iter().collect())
             .index(BY_DELETION, |infra: &DCSCluster| {
@@ -107,6 +106,8 @@ impl Caches {
         let address_claims = Informer::optional().index(BY_ADDRESS, |claim: &IPAddressClaim| {
             claim.address().map(|name| ObjectKey::of(claim).with_name(name).to_string()).into_iter().collect()
         });
+        let addresses =
+            Informer::optional().index(BY_ADDRESS, |address: &IPAddress| vec![address.spec.address.clone()]);
         let templates = Informer::default().index(BY_CLUSTER, |template: &DCSMachineTemplate| {
             cluster_key(template).iter().map(ToString::to_string).collect()
         });
@@ -120,7 +121,7 @@ impl Caches {
             templates: manager.informer(templates),
             remediations: manager.informer(Informer::default().index(BY_CLUSTER, labeled_cluster)),
             address_claims: manager.informer(address_claims),
-            addresses: manager.informer(Informer::optional()),
+            addresses: manager.informer(addresses),
             unwritten: UnwrittenRecords::default(),
         }
     }
@@ -141,12 +142,12 @@ impl Caches {
         self.unwritten.correct(self.machines.by_index(BY_ADDRESS, address), has_address)
     }
 
-    /// Returns the `DCSCluster`s that have a virtual IP address.
+    /// Returns the `DCSCluster`s whose endpoint is an IP address.
     pub fn infras_with_address(&self, address: &str) -> Vec<Arc<DCSCluster>> {
         self.infras.by_index(BY_ADDRESS, address)
     }
 
-    /// Returns the pools that keep an IP address for a retained VM.
+    /// Returns the pools that keep an IP address for a VM without a machine.
     pub fn pools_retaining(&self, address: &str) -> Vec<Arc<DCSIpHostnamePool>> {
         self.pools.by_index(BY_ADDRESS, address)
     }
@@ -154,6 +155,12 @@ impl Caches {
     /// Returns the claims that refer to an `IPAddress`.
     pub fn claims_of_address(&self, address: &ObjectKey) -> Vec<Arc<IPAddressClaim>> {
         self.address_claims.by_index(BY_ADDRESS, &address.to_string())
+    }
+
+    /// Returns the claims to which an IP address is assigned.
+    pub fn claims_with_address(&self, address: &str) -> Vec<Arc<IPAddressClaim>> {
+        let assigned = self.addresses.by_index(BY_ADDRESS, address);
+        assigned.iter().flat_map(|assigned| self.claims_of_address(&ObjectKey::of(&**assigned))).collect()
     }
 
     /// Returns the remediations of a Cluster.

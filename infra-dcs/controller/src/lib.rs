@@ -3,9 +3,10 @@
 //! This crate has the API and the controllers. It calls the sites through the machine service of the adapter, and is
 //! independent of the API of DCS.
 //!
-//! Each module uses only those before it: [`api`], [`records`], [`site`], [`guest`], [`caches`], [`controllers`],
-//! [`webhooks`], [`metrics`], [`takeover`].
+//! Each module uses only those before it: [`api`], [`addressing`], [`records`], [`site`], [`guest`], [`caches`],
+//! [`controllers`], [`webhooks`], [`metrics`], [`takeover`].
 
+pub mod addressing;
 pub mod api;
 pub mod caches;
 pub mod controllers;

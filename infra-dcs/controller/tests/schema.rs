@@ -41,6 +41,7 @@ const ALLOWED: &[Allowed] = &[
         "Cluster API's contracts read it; `failureDomains` is never set",
     ),
     addition("dcsmachines v1beta1 /status/heldUpBy", "names a failed host, datastore or manager"),
+    addition(" max", "limits the sizes, lists and texts of a machine to more than a site accepts"),
     addition("/bootMediaLayout", "selects the medium that unmodified Ignition reads"),
     addition("/ipv6Gateway", "gives an IPv6 address its default route"),
     addition("/stopTimeoutSeconds", "limits the time that a guest has to shut down"),

@@ -88,6 +88,7 @@ const OTHER_NAMES: &[&str] = &[
     "Releasing",
     "RemoteConnectionProbe",
     "Running",
+    "SettingsDoubtful",
     "SiteCABundle",
     "Stopping",
     "Succeeded",

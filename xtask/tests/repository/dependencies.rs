@@ -47,7 +47,8 @@ fn no_crate_of_the_product_depends_on_a_provider() {
 
 #[test]
 fn modules_of_the_dcs_controller_use_only_those_before_them() {
-    let layers = ["api", "records", "site", "guest", "caches", "controllers", "webhooks", "metrics", "takeover"];
+    let layers =
+        ["api", "addressing", "records", "site", "guest", "caches", "controllers", "webhooks", "metrics", "takeover"];
     let source = paths::workspace().join("infra-dcs/controller/src");
     for (index, layer) in layers.iter().enumerate() {
         let mut git = Command::new("git");

@@ -128,6 +128,10 @@ CEL:
   object: dcs_pool
   set: {/spec/pool/0/persistentDisk/0/datastoreClusterName: c}
   error: ["spec.pool[0].persistentDisk[0]", exactly one of datastoreClusterName or datastoreName is required]
+- name: a machine template above the maximums
+  object: dcs_machine_template
+  set: {/spec/template/spec/vmConfig/dcsMachineCpuSpec/quantity: 1025}
+  error: [dcsMachineCpuSpec.quantity, less than or equal to 1024]
 
 webhook:
 - name: a duplicate file

@@ -96,18 +96,21 @@ spec:
                             description: |-
                               apiGroup is the API group of the pool, such as `ipam.cluster.x-k8s.io`. It is required with a `kind` of an IPAM
                               provider.
+                            maxLength: 1024
                             type: string
                           kind:
                             description: |-
                               kind is the kind of the pool. Defaults to `DCSIpHostnamePool`. With another kind, such as `InClusterIPPool`, the
                               machine gets its IPv4 address through an `IPAddressClaim`. Its host name and VM have the name of the
                               `DCSMachine`, and it has no persistent disks. Set the DNS servers and the port group in `vmConfig`.
+                            maxLength: 1024
                             type: string
                           name:
                             default: ""
                             description: >-
                               name is the name of the pool, which must be in the same namespace. It must not
                               be empty.
+                            maxLength: 1024
                             type: string
                         type: object
                         x-kubernetes-map-type: atomic
@@ -121,14 +124,17 @@ spec:
                             description: >-
                               name is the exact name of the folder or compute cluster. Required unless `urn`
                               is set.
+                            maxLength: 1024
                             type: string
                           type:
                             description: "type is the kind of object that is referred to: `folder` for a VM folder, `cluster` for a compute cluster."
+                            maxLength: 1024
                             type: string
                           urn:
                             description: |-
                               urn is the URN of the folder or compute cluster, such as `urn:sites:5A1C0D3E:clusters:117`. It takes precedence
                               over `name`.
+                            maxLength: 1024
                             type: string
                         required:
                         - type
@@ -137,6 +143,7 @@ spec:
                         description: |-
                           providerID identifies the machine to Kubernetes: `dcs://` and the name of the `DCSMachine`. The provider sets it
                           once the VM is provisioned; leave it empty.
+                        maxLength: 1024
                         type: string
                       resource:
                         description: |-
@@ -147,14 +154,17 @@ spec:
                             description: >-
                               name is the exact name of the folder or compute cluster. Required unless `urn`
                               is set.
+                            maxLength: 1024
                             type: string
                           type:
                             description: "type is the kind of object that is referred to: `folder` for a VM folder, `cluster` for a compute cluster."
+                            maxLength: 1024
                             type: string
                           urn:
                             description: |-
                               urn is the URN of the folder or compute cluster, such as `urn:sites:5A1C0D3E:clusters:117`. It takes precedence
                               over `name`.
+                            maxLength: 1024
                             type: string
                         required:
                         - type
@@ -174,12 +184,14 @@ spec:
                               cdRomDatastoreClusterName is the name of a datastore cluster. The ISO image with the machine's bootstrap data is
                               uploaded to the member with the most free space. Cannot be combined with `cdRomDatastoreName`. Without either,
                               the datastore of the system disk is used.
+                            maxLength: 1024
                             type: string
                           cdRomDatastoreName:
                             description: |-
                               cdRomDatastoreName is the name of the datastore to which the ISO image with the machine's bootstrap data is
                               uploaded. The datastore must accept files. Cannot be combined with `cdRomDatastoreClusterName`. Without either,
                               the datastore of the system disk is used.
+                            maxLength: 1024
                             type: string
                           dcsMachineCpuSpec:
                             description: >-
@@ -190,6 +202,7 @@ spec:
                                 description: |-
                                   quantity is the number of virtual CPUs in `dcsMachineCpuSpec`, and the memory in MB in `dcsMachineMemorySpec`.
                                   At least 1.
+                                maximum: 1024
                                 type: integer
                             required:
                             - quantity
@@ -208,41 +221,50 @@ spec:
                                     datastoreClusterName is the name of a datastore cluster. The disk is created on the member with the most free
                                     space. One of `datastoreClusterName`, `datastoreName` and `datastoreUrn` is required; the first two cannot be
                                     combined.
+                                  maxLength: 1024
                                   type: string
                                 datastoreName:
                                   description: |-
                                     datastoreName is the name of the datastore on which the disk is created. One of `datastoreClusterName`,
                                     `datastoreName` and `datastoreUrn` is required; the first two cannot be combined.
+                                  maxLength: 1024
                                   type: string
                                 datastoreUrn:
                                   description: |-
                                     datastoreUrn is the URN of the datastore on which the disk is created. It takes precedence over `datastoreName`
                                     and `datastoreClusterName`.
+                                  maxLength: 1024
                                   type: string
                                 format:
                                   description: |-
                                     format is the file system to create on the disk, such as `xfs` or `ext4`. An existing file system is kept unless
                                     `wipeFilesystem` is true. Defaults to `ext4` if `path` is set; without `format` and `path`, the disk is attached
                                     but not formatted.
+                                  maxLength: 1024
                                   type: string
                                 mountOptions:
                                   description: |-
                                     mountOptions lists the options with which the disk is mounted at `path`, one option per item, such as `noatime`.
                                     Defaults to `defaults`.
                                   items:
+                                    maxLength: 1024
                                     type: string
+                                  maxItems: 128
                                   type: array
                                 options:
                                   description: |-
                                     options lists arguments for the mkfs command that creates the file system, one argument per item, such as `-m`
                                     and `1`.
                                   items:
+                                    maxLength: 1024
                                     type: string
+                                  maxItems: 128
                                   type: array
                                 path:
                                   description: |-
                                     path is the absolute path at which the disk is mounted in the guest, such as `/var/lib/etcd`. It must be unique
                                     in the machine and empty for the system disk. Without it, the disk is attached but not mounted.
+                                  maxLength: 1024
                                   type: string
                                 provisioning:
                                   description: |-
@@ -258,6 +280,7 @@ spec:
                                   description: |-
                                     quantity is the size of the disk in GB, at least 1. For the system disk, 0 means the size of the VM template's
                                     system disk; other values must not be smaller than that.
+                                  maximum: 262144
                                   type: integer
                                 systemVolume:
                                   description: |-
@@ -273,6 +296,7 @@ spec:
                               required:
                               - quantity
                               type: object
+                            maxItems: 128
                             type: array
                           dcsMachineMemorySpec:
                             description: >-
@@ -283,6 +307,7 @@ spec:
                                 description: |-
                                   quantity is the number of virtual CPUs in `dcsMachineCpuSpec`, and the memory in MB in `dcsMachineMemorySpec`.
                                   At least 1.
+                                maximum: 67108864
                                 type: integer
                             required:
                             - quantity
@@ -291,23 +316,27 @@ spec:
                             description: |-
                               dns lists the IP addresses of the DNS servers, separated by `;`, such as `10.0.0.2;10.0.0.3`. It applies to
                               addresses of an IPAM provider; entries of a `DCSIpHostnamePool` have their own `dns`.
+                            maxLength: 1024
                             type: string
                           dvSwitchName:
                             description: |-
                               dvSwitchName is the name of the distributed virtual switch that has the port group `portGroupName`. Without
                               it, the name of the port group must be unique at the site.
+                            maxLength: 1024
                             type: string
                           portGroupName:
                             description: |-
                               portGroupName is the name of the port group to which the VM's primary NIC is connected; it requires
                               `dvSwitchName`. A port group in the claimed pool entry takes precedence. Without any, the NIC is connected as in
                               the VM template.
+                            maxLength: 1024
                             type: string
                           portGroupUrn:
                             description: |-
                               portGroupUrn is the URN of the port group to which the VM's primary NIC is connected. It replaces `dvSwitchName`
                               and `portGroupName` and cannot be combined with `portGroupName`. A port group in the claimed pool entry takes
                               precedence.
+                            maxLength: 1024
                             type: string
                         required:
                         - dcsMachineCpuSpec
@@ -317,11 +346,13 @@ spec:
                         description: |-
                           vmTemplateName is the exact name of the VM template on the DCS site from which the VM is cloned. It determines
                           the operating system and the Kubernetes version of the machine.
+                        maxLength: 1024
                         type: string
                       vmUrn:
                         description: |-
                           vmUrn is the URN of the VM in DCS, such as `urn:sites:5A1C0D3E:vms:i-000004A7`. The provider sets it when the VM
                           is created; leave it empty.
+                        maxLength: 1024
                         type: string
                     required:
                     - ipHostPoolRef

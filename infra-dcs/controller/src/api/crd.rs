@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{
     DCSCluster, DCSClusterIdentity, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate,
-    DCSRemediation, DCSRemediationTemplate, GROUP,
+    DCSRemediation, DCSRemediationTemplate, GROUP, maximums::with_maximums,
 };
 
 /// Returns all CRDs, sorted by name.
@@ -32,8 +32,8 @@ pub fn definitions() -> Vec<Value> {
         unobserved(definition(&DCSCluster::crd())),
         definition(&DCSClusterTemplate::crd()),
         pool,
-        unobserved(definition(&DCSMachine::crd())),
-        definition(&DCSMachineTemplate::crd()),
+        with_maximums(unobserved(definition(&DCSMachine::crd())), &["spec"]),
+        with_maximums(definition(&DCSMachineTemplate::crd()), &["spec", "template", "spec"]),
         definition(&DCSRemediation::crd()),
         remediation_template,
     ]

@@ -11,6 +11,7 @@ pub mod condition_types;
 pub mod crd;
 pub mod identity;
 pub mod machine;
+mod maximums;
 pub mod pool;
 pub mod remediation;
 mod schema;

@@ -79,6 +79,7 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
                 let mut warnings = both(result, identity::cluster(&of_cluster, old.as_ref(), &new))?;
                 let balancer = &new.spec.control_plane_load_balancer;
                 warnings.extend(validation::missing_image(balancer, has_load_balancer_image));
+                warnings.extend(related_objects::endpoint(&new, pools.iter().map(AsRef::as_ref)));
                 warnings.extend(related_objects::other_clusters(&new, clusters.iter().map(AsRef::as_ref)));
                 Ok(warnings)
             })

@@ -58,6 +58,18 @@ pub(super) const CASES: &[Case] = &[
         },
         |story, _| story.add_entry(),
     ),
+    // The other machines work, because only the entries that are free have their gateway as their address.
+    Case::new_machine(
+        DCS_MACHINE,
+        "AddressesContradict",
+        |story| {
+            let pool = story.get(DCS_POOL, "pool");
+            let mut entries: Vec<_> = items(&pool, "/spec/pool").cloned().collect();
+            entries.iter_mut().for_each(|entry| entry["gateway"] = entry["ip"].clone());
+            story.change(DCS_POOL, "pool", json!({"pool": entries}))
+        },
+        RESTORE_POOL,
+    ),
     Case::new_machine(
         DCS_MACHINE,
         "IPConflict",

@@ -8,6 +8,8 @@ use super::status;
 manager::event_reasons! {
     /// The VM is created in a datastore that has little free space left.
     DATASTORE_ALMOST_FULL = "DatastoreAlmostFull";
+    /// The VM is created, but two of its settings contradict each other, which may keep its node from working.
+    SETTINGS_DOUBTFUL = "SettingsDoubtful";
     /// A volume that others had attached to the VM was detached and kept before the VM was deleted.
     VOLUME_DETACHED = "VolumeDetached";
     /// The VM was kept because of the annotation `cpaas.io/retain-vm`, and its address remains in use.
@@ -22,6 +24,7 @@ pub const REPORTED: &[(&str, &[&str])] = &[
         &[
             "AddressDiffers",
             "AddressUnknown",
+            "AddressesContradict",
             "CredentialsInvalid",
             "CredentialsMissing",
             "DCSClusterNotFound",

@@ -14,6 +14,7 @@ mod media;
 mod observe;
 mod permits;
 mod pool_difference;
+mod settings;
 mod status;
 #[cfg(test)]
 mod tests;

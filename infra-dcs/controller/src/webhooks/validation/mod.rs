@@ -4,6 +4,7 @@ mod cluster;
 mod load_balancer;
 mod machine;
 mod pool;
+mod pool_entries;
 mod pool_reference;
 mod pool_update;
 pub(super) mod ratchet;

@@ -9,9 +9,10 @@ use ipnet::Ipv4Net;
 
 use super::{
     DNS_LABEL, Errors, ValidationResult, dns_servers, exclusive, format_is_valid, is_dns_label, is_empty, mount_point,
-    pool_update,
+    pool_entries, pool_update,
 };
 use crate::{
+    addressing::{self, Contradiction, Kind},
     api::{
         DCSIpHostnamePool,
         pool::{PersistentDisk, PoolEntry, ipv6_subnet},
@@ -27,6 +28,9 @@ const CLAIM_SIZE: usize = 130;
 
 /// Estimated size of a persistent disk's record in the annotation, in bytes.
 const DISK_SIZE: usize = 400;
+
+/// Maximum number of warnings about contradictions. One mistake is often copied to all entries.
+const MAX_DOUBTS: usize = 5;
 
 /// Highest sequence number of the VIRTIO bus.
 const LAST_SEQUENCE: i64 = 25;
@@ -64,9 +68,18 @@ fn pool_alone(new: &DCSIpHostnamePool) -> (Errors, Vec<String>) {
     let mut errors = Errors::default();
     let mut warnings = Vec::new();
     let mut seen = BTreeSet::new();
+    let mut doubts = Vec::new();
     for (index, entry) in new.spec.pool.iter().enumerate() {
         let path = format!("spec.pool[{index}]");
         pool_entry(entry, &path, &mut errors);
+        for Contradiction { kind, field, message } in addressing::of_entry(&entry.network()) {
+            let field = format!("{path}.{}", field.unwrap_or_default());
+            if kind == Kind::Doubtful {
+                doubts.push(format!("{field}: {message}"));
+            } else {
+                errors.add(field, message);
+            }
+        }
         if !seen.insert(entry.ip()) {
             errors.add(format!("{path}.ip"), format!("{} is used by another entry of the pool", entry.ip()));
         }
@@ -78,6 +91,8 @@ fn pool_alone(new: &DCSIpHostnamePool) -> (Errors, Vec<String>) {
             ));
         }
     }
+    doubts.extend(pool_entries::contradictions(&new.spec.pool));
+    warnings.extend(doubts.into_iter().take(MAX_DOUBTS));
     (errors, warnings)
 }
 

@@ -2,12 +2,15 @@
 //!
 //! The rules use the caches, so they do not detect conflicts between two objects that are written at the same time.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use kube::ResourceExt;
 use manager::webhook::FieldError;
 
-use crate::api::{DCSCluster, DCSIpHostnamePool, cluster::virtual_address, pool::PoolEntry};
+use crate::{
+    addressing,
+    api::{DCSCluster, DCSIpHostnamePool, cluster::virtual_address, pool::PoolEntry},
+};
 
 /// Returns the field of a pool that has an IP address.
 fn place(pool: &DCSIpHostnamePool, address: &str) -> Option<String> {
@@ -46,7 +49,12 @@ pub fn other_clusters<'a>(new: &DCSCluster, clusters: impl IntoIterator<Item = &
     let vrid = |cluster: &DCSCluster| cluster.spec.control_plane_load_balancer.vrid;
     let is_other = |other: &&DCSCluster| (other.namespace(), other.name_any()) != (new.namespace(), new.name_any());
     let warning = |other: &DCSCluster| {
-        let name = format!("DCSCluster {}/{}", other.namespace().unwrap_or_default(), other.name_any());
+        // The user may have no access to other namespaces.
+        let name = if other.namespace() == new.namespace() {
+            format!("DCSCluster {}", other.name_any())
+        } else {
+            "a DCSCluster of another namespace".to_owned()
+        };
         if virtual_address(other)? == address {
             return Some(format!(
                 "spec.controlPlaneLoadBalancer.host: {address} is also the virtual IP address of {name}; in the same \
@@ -59,7 +67,31 @@ pub fn other_clusters<'a>(new: &DCSCluster, clusters: impl IntoIterator<Item = &
              clusters loses its address"
         ))
     };
-    clusters.into_iter().filter(is_other).filter_map(warning).collect()
+    let warnings: BTreeSet<_> = clusters.into_iter().filter(is_other).filter_map(warning).collect();
+    warnings.into_iter().collect()
+}
+
+/// Warns if the endpoint of a cluster does not fit the pools of its namespace. Which of them it uses is not known yet.
+pub fn endpoint<'a>(new: &DCSCluster, pools: impl IntoIterator<Item = &'a DCSIpHostnamePool>) -> Option<String> {
+    let host = &new.spec.control_plane_load_balancer.host;
+    let address: IpAddr = host.parse().ok()?;
+    let pools: Vec<_> = pools.into_iter().filter(|pool| pool.namespace() == new.namespace()).collect();
+    let message = if virtual_address(new).is_some() {
+        let entries = pools.iter().flat_map(|pool| &pool.spec.pool);
+        let mut interfaces = entries.flat_map(|entry| addressing::interfaces(&entry.network()));
+        if pools.is_empty() || interfaces.any(|interface| interface.subnet.contains(&address)) {
+            return None;
+        }
+        let names: Vec<_> = pools.iter().map(|pool| pool.name_any()).collect();
+        format!(
+            "is outside the subnets in spec.pool of DCSIpHostnamePool {}; the control plane machines serve it in theirs",
+            names.join(", ")
+        )
+    } else {
+        let (pool, place) = pools.iter().find_map(|pool| Some((pool.name_any(), place(pool, host)?)))?;
+        format!("is also {place} of DCSIpHostnamePool {pool}; only a control plane machine of this cluster can get it")
+    };
+    Some(format!("spec.controlPlaneLoadBalancer.host: {host} {message}"))
 }
 
 /// Rejects nodes with the virtual IP address of a cluster. Existing conflicts are not reported again.
@@ -103,19 +135,14 @@ pub fn pools_with_same_volume_names<'a>(
     pools: impl IntoIterator<Item = &'a DCSIpHostnamePool>,
 ) -> Vec<String> {
     let has_disks = |pool: &DCSIpHostnamePool| pool.spec.pool.iter().any(|entry| !entry.persistent_disk.is_empty());
-    if !has_disks(new) {
+    let is_namesake =
+        |pool: &DCSIpHostnamePool| pool.name_any() == new.name_any() && pool.namespace() != new.namespace();
+    if !has_disks(new) || !pools.into_iter().any(|pool| is_namesake(pool) && has_disks(pool)) {
         return Vec::new();
     }
-    let others =
-        pools.into_iter().filter(|pool| pool.name_any() == new.name_any() && pool.namespace() != new.namespace());
-    let warning = |pool: &DCSIpHostnamePool| {
-        let namespace = pool.namespace().unwrap_or_default();
-        format!(
-            "metadata.name: namespace {namespace} has a pool with the same name and persistent disks; if both use the \
-             same site, the names of their volumes conflict, and volumes of this pool cannot be created"
-        )
-    };
-    others.filter(|pool| has_disks(pool)).map(warning).collect()
+    let warning = "metadata.name: another namespace has a pool with the same name and persistent disks; if both use the \
+                   same site, the names of their volumes conflict, and volumes of this pool cannot be created";
+    vec![warning.to_owned()]
 }
 
 #[cfg(test)]
@@ -136,7 +163,7 @@ mod tests {
         let disks = if disks { json!([{"slot": 0, "quantityGB": 1, "datastoreName": "d"}]) } else { json!([]) };
         serde_json::from_value(json!({"apiVersion": "infrastructure.cluster.x-k8s.io/v1beta1",
             "kind": "DCSIpHostnamePool", "metadata": {"name": "p", "namespace": namespace}, "spec": {"pool": [
-                {"ip": ip, "persistentDisk": disks, "additionNic": [{"ip": "10.1.0.9"}]}]}}))
+                {"ip": ip, "mask": "24", "persistentDisk": disks, "additionNic": [{"ip": "10.1.0.9"}]}]}}))
         .unwrap()
     }
 
@@ -174,6 +201,16 @@ mod tests {
     }
 
     #[test]
+    fn warns_about_endpoint_that_does_not_fit_the_pools() {
+        let pools = [pool("ns", "10.0.0.7", false), pool("other", "10.2.0.7", false)];
+        let warned = |type_, host| endpoint(&cluster("ns", type_, host), &pools).unwrap_or_default();
+        assert!(warned("internal", "10.2.0.9").contains("outside the subnets in spec.pool of DCSIpHostnamePool p;"));
+        assert!(warned("external", "10.0.0.7").contains("is also spec.pool[0].ip of DCSIpHostnamePool p"));
+        assert_eq!(warned("internal", "10.0.0.9") + &warned("external", "10.2.0.7"), "");
+        assert_eq!(endpoint(&cluster("ipam", "internal", "10.0.0.9"), &pools), None);
+    }
+
+    #[test]
     fn warns_about_address_in_two_pools() {
         let mut other = pool("ns", "10.0.0.7", false);
         other.metadata.name = Some("q".into());
@@ -187,16 +224,20 @@ mod tests {
     fn warns_about_pools_with_same_volume_names() {
         let others = [pool("other", "10.0.0.9", true), pool("ns", "10.0.0.9", true)];
         let warnings = pools_with_same_volume_names(&pool("ns", "10.0.0.7", true), &others);
-        assert!(warnings.len() == 1 && warnings[0].contains("namespace other"), "{warnings:?}");
+        assert!(warnings.len() == 1 && warnings[0].contains("another namespace has"), "{warnings:?}");
         assert!(pools_with_same_volume_names(&pool("ns", "10.0.0.7", false), &others).is_empty());
     }
 
     #[test]
-    fn names_other_cluster_with_same_address_or_router_id() {
+    fn warns_of_same_address_or_router_id_without_naming_other_namespaces() {
         let other = [cluster("other", "internal", "10.0.0.7")];
         let warned = |new: &DCSCluster| other_clusters(new, &other).join("");
-        assert!(warned(&cluster("ns", "internal", "10.0.0.7")).contains("address of DCSCluster other/c"));
-        assert!(warned(&cluster("ns", "internal", "10.0.0.8")).contains("router ID of DCSCluster other/c"));
+        assert!(
+            warned(&cluster("ns", "internal", "10.0.0.7")).contains("address of a DCSCluster of another namespace;")
+        );
+        assert!(
+            warned(&cluster("ns", "internal", "10.0.0.8")).contains("router ID of a DCSCluster of another namespace;")
+        );
         assert_eq!(warned(&cluster("ns", "external", "10.0.0.7")) + &warned(&other[0]), "");
     }
 }

@@ -270,6 +270,8 @@ fn allows_only_provider_fields_of_machine_to_change() {
 #[case::ip(json!({"ip": "10.0.0"}), &["spec.pool[0].ip"])]
 #[case::dotted_mask(json!({"mask": "255.255.255.0"}), &["spec.pool[0].mask"])]
 #[case::gateway(json!({"gateway": "10.0.1.1"}), &["spec.pool[0].gateway"])]
+#[case::own_gateway(json!({"ip": "10.0.0.1"}), &["spec.pool[0].ip"])]
+#[case::broadcast(json!({"ip": "10.0.0.255"}), &["spec.pool[0].ip"])]
 #[case::dns(json!({"dns": "10.0.0.2,10.0.0.3"}), &["spec.pool[0].dns"])]
 #[case::hostname(json!({"hostname": "Node_1"}), &["spec.pool[0].hostname"])]
 #[case::ipv6(json!({"ipv6": "10.0.0.1"}), &["spec.pool[0].ipv6"])]
@@ -279,6 +281,14 @@ fn allows_only_provider_fields_of_machine_to_change() {
     &["spec.pool[0].persistentDisk[0].provisioning"])]
 fn validates_pool_entries(#[case] change: Value, #[case] expected: &[&str]) {
     assert_eq!(fields(pool(None, &pool_of(&[merged(entry("10.0.0.7"), &change)]))), expected);
+}
+
+#[test]
+fn keeps_a_stored_contradiction_and_warns_of_a_doubtful_one() {
+    let old = pool_of(&[entry("10.0.0.1")]);
+    let warnings = pool(Some(&old), &pool_of(&[entry("10.0.0.1"), entry("10.0.0.0")])).unwrap();
+    assert!(warnings[0].starts_with("spec.pool[1].ip: 10.0.0.0 is the network address"), "{warnings:?}");
+    assert!(warnings[1].starts_with("spec.pool[1].hostname: h is also spec.pool[0].hostname"), "{warnings:?}");
 }
 
 #[test]
@@ -377,7 +387,7 @@ fn rejects_growth_of_pool_too_large_for_annotations() {
     let with = |count: u8| {
         let disks: Vec<_> = (0..20).map(|slot| json!({"slot": slot, "quantityGB": 1, "datastoreName": "d"})).collect();
         let entries =
-            (1..=count).map(|host| merged(entry(&format!("10.0.0.{host}")), &json!({"persistentDisk": disks})));
+            (2..count + 2).map(|host| merged(entry(&format!("10.0.0.{host}")), &json!({"persistentDisk": disks})));
         pool_of(&entries.collect::<Vec<_>>())
     };
     assert!(pool(None, &with(30)).is_ok());

@@ -142,6 +142,7 @@ impl MachineReconciler {
                 fault::around("machine-provision", self.patch(context, &record, json!({"providerID": id}))).await
             }
             Step::BeginAttempt => {
+                self.warn_of_doubts(context).await;
                 let attempt = Some(Attempt::first(self.new_id()?, self.clock.now()));
                 // The next step chooses the datastores for this attempt, and writes both.
                 let record = MachineRecord { attempt, placement: None, ..context.record.clone() };
@@ -247,6 +248,14 @@ impl MachineReconciler {
             fault::around(effect, self.writer.merge(pool, patch)).await.map(Some)
         };
         self.pool_changes.write(pool, write).await.map(|_| None)
+    }
+
+    async fn warn_of_doubts(&self, context: &MachineContext) {
+        let (Some(cluster), Some(infra)) = (&context.cluster, &context.infra) else { return };
+        let doubts = self.caches.find_doubts(&context.machine, cluster, infra);
+        if !doubts.is_empty() {
+            self.emit_warning(context, "Preparing", events::SETTINGS_DOUBTFUL, &doubts.join("; ")).await;
+        }
     }
 
     /// Emits a warning Event for a problem that needs attention.

@@ -1,6 +1,6 @@
 //! Decides which address a machine gets and whether it is free, and reports differences between a VM and its pool entry.
 
-use cluster_api::conditions::ConditionUpdate;
+use cluster_api::{conditions::ConditionUpdate, v1beta2::Machine};
 use dcs_proto::v1;
 
 use super::{
@@ -9,7 +9,9 @@ use super::{
     plan::{MISSING, plan, require, time_until, wait},
 };
 use crate::{
+    addressing,
     api::{self, condition_types, machine::NetworkConfig, pool::PoolEntry},
+    controllers::machine::addresses::Conflict,
     records::ip_claims::{self, EntryChoice},
 };
 
@@ -85,9 +87,26 @@ pub(super) fn follow_entry(facts: &Facts<'_>) -> Option<Decision> {
     (facts.record.network.as_ref() != Some(&network)).then(|| plan(Step::RecordEntry(Box::new(network))))
 }
 
-/// Reports another object of the management cluster that holds an address of the machine.
+/// Reports another object of the management cluster that holds an address of the machine, or a setting that contradicts
+/// one.
 pub(super) fn check_holders(facts: &Facts<'_>) -> Option<Decision> {
-    facts.conflict.as_ref().map(|conflict| wait_for_address(facts, &conflict.holder, &conflict.address))
+    let contradiction = match facts.conflict.as_ref()? {
+        Conflict::Held { address, holder } => return Some(wait_for_address(facts, holder, address)),
+        Conflict::Contradiction(contradiction) => contradiction,
+    };
+    let message = contradiction.describe(&facts.machine.spec.ip_host_pool_ref);
+    Some(wait(false_condition(condition_types::PROVISIONED, "AddressesContradict", message), Some(MISSING * 3)))
+}
+
+/// Adds a line with the settings that may be the cause to the message about a node that does not join.
+pub(super) fn with_doubts(facts: &Facts<'_>, message: String) -> String {
+    let (Some(network), Some(cluster), Some(infra)) = (&facts.record.network, facts.cluster, facts.infra) else {
+        return message;
+    };
+    let is_control_plane = facts.owner.is_some_and(Machine::is_control_plane);
+    let found = addressing::of_machine(network, cluster, &infra.spec.control_plane_load_balancer, is_control_plane);
+    let doubts: Vec<_> = found.iter().map(|found| found.describe(&facts.machine.spec.ip_host_pool_ref)).collect();
+    if doubts.is_empty() { message } else { format!("{message}\npossible cause: {}", doubts.join("; ")) }
 }
 
 /// Reports a VM in the same port group that already uses the machine's address.
@@ -100,6 +119,10 @@ pub(super) fn check_site(facts: &Facts<'_>) -> Option<Decision> {
     };
     let has_address = |nic: &v1::Nic| nic.port_group_urn == *port_group && nic.addresses.iter().any(|own| own == ip);
     let other = others.iter().find(|vm| vm.nics.iter().any(has_address))?;
+    let namespace = other.owner.as_ref().and_then(|owner| Some(owner.resource.split_once('/')?.0));
+    if namespace.is_some_and(|namespace| Some(namespace) != facts.machine.metadata.namespace.as_deref()) {
+        return Some(wait_for_address(facts, "a VM of another namespace", ip));
+    }
     Some(wait_for_address(facts, &format!("VM {} ({})", other.name, other.urn), ip))
 }
 

@@ -112,9 +112,15 @@ fn with_vm(facts: &Facts<'_>, vm: &v1::Machine) -> MachineRecord {
     let record = facts.record.clone();
     let id = if vm.attempt.is_empty() { vm.uuid.clone() } else { vm.attempt.clone() };
     let compute_cluster = vm.compute_cluster_urn.clone();
+    let mut nics: Vec<_> = vm.nics.iter().collect();
+    nics.sort_by_key(|nic| nic.sequence);
+    let port_groups = nics.into_iter().map(|nic| nic.port_group_urn.clone()).collect();
     // The creation of other VMs continues with the selection of their placement.
-    let placement =
-        { facts.machine.spec.provider_id.as_ref() }.map(|_| Placement { compute_cluster, ..Placement::default() });
+    let placement = { facts.machine.spec.provider_id.as_ref() }.map(|_| Placement {
+        compute_cluster,
+        port_groups,
+        ..Placement::default()
+    });
     MachineRecord {
         network: known_network(facts, vm),
         attempt: record.attempt.or_else(|| Some(Attempt::first(id, facts.now))),

@@ -238,6 +238,7 @@ fn not_joined(facts: &Facts<'_>, vm: &v1::Machine, provisioned: ProvisionedPlan)
     match reported {
         None => provisioned.wait(Some(WATCH)),
         Some((reason, message)) => {
+            let message = network::with_doubts(facts, message);
             provisioned.with(false_condition(condition_types::BOOTED, reason, message)).wait(Some(WATCH))
         }
     }

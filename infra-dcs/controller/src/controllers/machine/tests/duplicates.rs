@@ -54,3 +54,19 @@ fn creates_no_vm_while_address_is_in_use(#[case] state: PowerState, #[case] port
         assert_eq!(plan.conditions[0].reason, "IPConflict");
     }
 }
+
+#[rstest]
+#[case("ns/db", "VM db (urn:db) already uses")]
+#[case("team/db", "a VM of another namespace already uses")]
+fn names_no_vm_of_another_namespace(#[case] resource: &str, #[case] expected: &str) {
+    let fixture = found(&[]).but(|fixture| {
+        fixture.record.placement.as_mut().unwrap().port_groups = vec!["urn:group".into()];
+        let nic =
+            v1::Nic { port_group_urn: "urn:group".into(), addresses: vec!["10.0.0.7".into()], ..v1::Nic::default() };
+        let owner = Some(v1::Owner { resource: resource.into(), ..v1::Owner::default() });
+        let other = v1::Machine { name: "db".into(), nics: vec![nic], owner, ..vm("urn:db", Running) };
+        fixture.vms_with_address = Reading::Known(vec![other]);
+    });
+    let message = &fixture.plan().conditions[0].message;
+    assert!(message.starts_with(expected), "{message}");
+}

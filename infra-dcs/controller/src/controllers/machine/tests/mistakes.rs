@@ -47,11 +47,20 @@ fn detaches_foreign_volume_before_deleting_the_vm(
 
 #[test]
 fn creates_no_vm_with_an_address_of_another_object() {
-    let conflict = addresses::Conflict { address: "10.0.0.7".into(), holder: "DCSMachine ns/other".into() };
+    let conflict = addresses::Conflict::Held { address: "10.0.0.7".into(), holder: "DCSMachine ns/other".into() };
     let fixture = Fixture::placed().but(|fixture| fixture.conflict = Some(conflict));
     assert_eq!(outcome(&fixture), (Step::Wait, "IPConflict".to_owned()));
     let cured = fixture.but(|fixture| _ = fixture.pool.as_mut().unwrap().spec.pool.remove(0));
     assert_eq!(cured.plan().step, Step::ForgetEntry);
+}
+
+#[test]
+fn names_settings_that_may_keep_a_node_from_joining() {
+    let fixture = Fixture::running().started(900, Reading::Known("login:".into()));
+    let conditions = fixture.plan().conditions;
+    let booted = conditions.iter().find(|condition| condition.type_ == condition_types::BOOTED).unwrap();
+    let doubt = "\npossible cause: dns in DCSIpHostnamePool p: it is not set, but controlPlaneLoadBalancer.host h";
+    assert!(booted.message.contains(doubt), "{booted:?}");
 }
 
 fn with_gateway(fixture: Fixture) -> Fixture {
