@@ -383,6 +383,18 @@ DCSMachine:
       waits: user
       cause: The VM was deleted at the site.
       cure: Delete the Machine to replace it.
+    VMLossUnconfirmed:
+      waits: site
+      cause: The site does not find the VM, but it finds no other either, or the Node is Ready.
+      cure: Check the manager of the site. Only if the VM is really lost, follow the runbook "Unconfirmed loss".
+    VMOfAnother:
+      waits: user
+      cause: The DCSMachine is a copy of another one, and has no effect.
+      cure: Delete the copy. That changes nothing at the site.
+    VMClaimDisputed: &claim-disputed
+      waits: user
+      cause: Two DCSMachines claim a VM that has no owner mark, so neither changes it.
+      cure: Find both by spec.vmUrn in all namespaces, and delete the wrong one.
     AmbiguousName:
       waits: user
       cause: Several objects of the site have the name in the template.
@@ -440,6 +452,24 @@ DCSMachine:
       waits: user
       cause: The boot medium could not be found to delete it. It has secrets, and may still exist.
       cure: Delete the file that the message names in DCS. The condition remains until the Machine is replaced.
+  VMOwned:
+    VMClaimDisputed: *claim-disputed
+    TakeoverNotAllowed: &takeover-not-allowed
+      waits: user
+      cause: A VM or volume has no owner mark, and the DCSClusterIdentity of the cluster allows no takeovers.
+      cure: Ask an administrator to allow takeovers in the DCSClusterIdentity.
+    ManagementClusterDisputed: &management-disputed
+      waits: user
+      cause: A second management cluster holds the same VMs, so neither changes anything at the site.
+      cure: Choose one of them, as the runbook "Two management clusters" describes.
+    OtherManagementClusterChosen:
+      waits: user
+      cause: Another management cluster was chosen for the VMs, so this one changes nothing at the site.
+      cure: Set the annotation leave-to of the DCSCluster as the message describes, then delete the Cluster here.
+    LeftToOtherManagementCluster:
+      waits: user
+      cause: The annotation leave-to of the DCSCluster leaves the VMs to another management cluster.
+      cure: Delete the Cluster here. That changes nothing at the site.
   NetworkUpToDate:
     AddressDiffers:
       waits: user
@@ -580,8 +610,18 @@ DCSIpHostnamePool:
       cure: Restore it, or set the annotation recreate-volumes of the pool to its URN to get an empty one.
     VolumeOfAnother:
       waits: user
-      cause: A volume with the name of the disk belongs to another pool or cluster.
-      cure: Rename or delete the volume in DCS, or use a pool with another name.
+      cause: The volume in the record of the disk, or one with its name, belongs to another pool or cluster.
+      cure: Use a new pool with another name, and delete this one. Or rename a volume that only has the name of the disk.
+    VolumeClaimDisputed:
+      waits: user
+      cause: Two pools claim a volume that has no owner mark, so it is neither attached nor deleted.
+      cure: Find both by the URN of the volume in all namespaces, and delete the wrong one.
+    VolumeLossUnconfirmed:
+      waits: site
+      cause: The site does not find the volume, but it finds no other either.
+      cure: Check the manager of the site. Only if the volume is really lost, follow the runbook "Unconfirmed loss".
+    TakeoverNotAllowed: *takeover-not-allowed
+    ManagementClusterDisputed: *management-disputed
     DuplicateVolume:
       waits: user
       cause: Two volumes have the name of the disk.

@@ -1,5 +1,7 @@
 //! Informer caches of this provider, and lookups from one cached object to others.
 
+mod claims;
+
 use std::sync::Arc;
 
 use cluster_api::{
@@ -11,12 +13,15 @@ use dcs_proto::credentials::site_id;
 use kube::{Resource, ResourceExt};
 use manager::{Informer, Manager, ObjectKey};
 
+pub use claims::{Claimant, VolumeClaim};
+
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation},
     records::{
         disks,
-        machine::{MachineRecord, queue_order, queued_record},
+        machine::MachineRecord,
         nics::{nics, of_vms_without_machine},
+        recent_calls::RecentCalls,
         restart::{RestartRequest, restart_request},
         unwritten::UnwrittenRecords,
     },
@@ -42,10 +47,6 @@ const BY_TASK: &str = "task";
 /// addresses of VMs without a machine, of `IPAddress`es by theirs, and of `IPAddressClaim`s by `namespace/name` of their
 /// `IPAddress`.
 const BY_ADDRESS: &str = "address";
-/// Index of `DCSMachine`s by whether their VM is [`CREATING`] or [`WAITING`] for its creation.
-const BY_QUEUE: &str = "queue";
-const CREATING: &str = "creating";
-const WAITING: &str = "waiting";
 
 /// Informer caches that the controllers share.
 #[derive(Clone)]
@@ -72,6 +73,8 @@ pub struct Caches {
     pub addresses: Informer<IPAddress>,
     /// Records of `DCSMachine`s that the cache does not have yet.
     pub unwritten: UnwrittenRecords,
+    /// Recent calls that change something at a site.
+    pub recent_calls: RecentCalls,
 }
 
 impl Caches {
@@ -90,10 +93,12 @@ impl Caches {
             .index(BY_CLUSTER, labeled_cluster)
             .index(BY_TASK, |machine| task_of(machine).into_iter().collect())
             .index(BY_ADDRESS, |machine| nics(machine).into_iter().map(|nic| nic.address).collect())
-            .index(BY_QUEUE, |machine| queue_state(machine).map(str::to_owned).into_iter().collect());
+            .index(claims::BY_CLAIM, claims::claimed_vm)
+            .index(claims::BY_DISPUTE, claims::disputed_cluster);
         let pools = Informer::default()
             .index(BY_TASK, |pool| disk_records(pool).filter_map(|record| record.task).map(|task| task.id).collect())
             .index(BY_INFRA, infras_of_volumes)
+            .index(claims::BY_CLAIM, claims::claimed_volumes)
             .index(BY_ADDRESS, |pool| of_vms_without_machine(pool).into_iter().map(|(address, _)| address).collect());
         let infras = Informer::default()
             .index(BY_CLUSTER, labeled_cluster)
@@ -123,6 +128,7 @@ impl Caches {
             address_claims: manager.informer(address_claims),
             addresses: manager.informer(addresses),
             unwritten: UnwrittenRecords::default(),
+            recent_calls: RecentCalls::default(),
         }
     }
 
@@ -222,19 +228,6 @@ impl Caches {
         self.pools.by_index(BY_TASK, task)
     }
 
-    /// Returns the machines at the site of `infra` whose VM is being created, then the waiting ones in their order. Those
-    /// can be many, and are looked up only if the caller reads that far.
-    pub fn creation_queue(&self, infra: &DCSCluster) -> impl Iterator<Item = Arc<DCSMachine>> {
-        let site = Some(self.site_of_infra(infra));
-        let in_state = |state| {
-            let stored = self.machines.by_index(BY_QUEUE, state);
-            let mut machines = self.unwritten.correct(stored, |machine| queue_state(machine) == Some(state));
-            machines.sort_by_cached_key(|machine| queue_order(machine));
-            machines
-        };
-        [CREATING, WAITING].into_iter().flat_map(in_state).filter(move |machine| self.site_of(&**machine) == site)
-    }
-
     /// Returns the Machine that owns a `DCSMachine`. A deleted one must find it without an owner reference too.
     pub fn owner_of(&self, machine: &DCSMachine) -> Option<Arc<Machine>> {
         if let Some(owner) = owner::of_kind(&machine.metadata, CORE, "Machine") {
@@ -321,10 +314,6 @@ fn disk_records(pool: &DCSIpHostnamePool) -> impl Iterator<Item = disks::DiskRec
 fn infras_of_volumes(pool: &DCSIpHostnamePool) -> Vec<String> {
     let Ok(records) = disks::from_pool(pool) else { return vec![UNREADABLE.to_owned()] };
     records.into_values().map(|record| ObjectKey::of(pool).with_name(record.cluster).to_string()).collect()
-}
-
-fn queue_state(machine: &DCSMachine) -> Option<&'static str> {
-    queued_record(machine).map(|record| if record.attempt.is_some() { CREATING } else { WAITING })
 }
 
 fn task_of(machine: &DCSMachine) -> Option<String> {

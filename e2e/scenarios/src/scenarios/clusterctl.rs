@@ -201,6 +201,14 @@ pub async fn resources(environment: &Environment, shape: &Shape) -> Result<Value
 
 /// Waits until the marks of the VMs name the management cluster, and compares all else with the [`resources`] before.
 pub async fn only_marks_changed(environment: &Environment, shape: &Shape, before: &Value) -> Result<()> {
+    marks_name_management_cluster(environment, shape).await?;
+    let after = resources(environment, shape).await?;
+    ensure!(*before == after, "the move changed\n{before:#}\nto\n{after:#}");
+    Ok(())
+}
+
+/// Waits until the marks of the VMs name the management cluster.
+pub async fn marks_name_management_cluster(environment: &Environment, shape: &Shape) -> Result<()> {
     let namespaces = Api::<Namespace>::all(environment.management.client.clone());
     let uid = namespaces.get("kube-system").await?.uid().context("kube-system has no UID")?;
     wait::until(UPGRADE_TIMEOUT, async || {
@@ -208,10 +216,7 @@ pub async fn only_marks_changed(environment: &Environment, shape: &Shape, before
         let is_marked = |vm: &Value| vm["description"].as_str().is_some_and(|mark| mark.contains(&uid));
         Ok(wait::met(vms.iter().all(is_marked), || format!("the VMs do not name {uid}: {vms:?}")))
     })
-    .await?;
-    let after = resources(environment, shape).await?;
-    ensure!(*before == after, "the move changed\n{before:#}\nto\n{after:#}");
-    Ok(())
+    .await
 }
 
 async fn clusterctl(environment: &Environment, arguments: &[&str]) -> Result<String> {

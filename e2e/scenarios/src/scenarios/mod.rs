@@ -17,6 +17,7 @@ mod manual;
 pub mod mirror;
 mod mistakes;
 mod outages;
+mod ownership;
 mod permissions;
 mod placement;
 pub mod pod_network;

@@ -12,11 +12,11 @@ use serde_json::json;
 use tokio::process::Command;
 use xtask::progress::Progress;
 
-use super::steps;
+use super::{clusterctl, ownership, steps};
 use crate::{cluster::Shape, environment::Environment, flavor, invariants, process, providers::DCS, tree, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Time after the takeover in which the site must not change either.
+/// Time after the takeover in which nothing else must change at the site.
 const QUIET_TIME: Duration = Duration::from_secs(5);
 
 pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
@@ -54,11 +54,12 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
             Ok(wait::met(ready == 2, || format!("{ready} of 2 DCSMachines are ready")))
         })
         .await?;
+        clusterctl::marks_name_management_cluster(environment, &shape).await?;
         tokio::time::sleep(QUIET_TIME).await;
         let counters = environment.site.control("counters").await?;
         ensure!(
-            counters["effects"] == 0,
-            "the takeover changed the site: {}",
+            counters["effects"] == 2,
+            "the takeover changed more than the marks of the two VMs: {}",
             environment.site.control("audit").await?
         );
         stage.done("");
@@ -66,6 +67,8 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
         let (control_plane, workers) = (shape.control_plane, shape.workers + 1);
         steps::scale(environment, &mut shape, control_plane, workers, progress).await?;
         invariants::hold(environment, &shape).await?;
+        ownership::survive_dispute(environment, &mut shape, progress).await?;
+        ownership::survive_denial(environment, &mut shape, progress).await?;
         steps::delete(environment, &shape, progress).await?;
     }
     Ok(())

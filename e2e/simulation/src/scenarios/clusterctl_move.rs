@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Order of creation: owners before their dependents. Objects are deleted in the opposite order.
-const ORDER: &[Kind] = &[DCS_POOL, CLUSTER, SECRET, DCS_CLUSTER, MACHINE, DCS_MACHINE];
+pub(super) const ORDER: &[Kind] = &[DCS_POOL, CLUSTER, SECRET, DCS_CLUSTER, MACHINE, DCS_MACHINE];
 /// The same for a control plane.
 const CONTROL_PLANE_ORDER: &[Kind] = &[
     CLUSTER,
@@ -120,7 +120,7 @@ fn deletion_annotations(object: &Value) -> Value {
 }
 
 /// Returns an object as it is created again, with the new UIDs of its owners.
-fn without_status(object: &Value, uids: &BTreeMap<&str, Value>) -> Value {
+pub(super) fn without_status(object: &Value, uids: &BTreeMap<&str, Value>) -> Value {
     let mut copy = object.clone();
     if let Some(fields) = copy.as_object_mut() {
         fields.remove("status");

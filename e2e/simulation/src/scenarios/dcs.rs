@@ -30,7 +30,9 @@ use crate::{
     world::{Backend, World},
 };
 
+mod bad_site;
 mod mistakes;
+mod neighbour;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "dcs",
@@ -47,6 +49,9 @@ const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 async fn run(mut world: World) -> Result<(), Violation> {
     let random = world.random.stream("story");
     let site = start(&mut world);
+    if world.random.stream("custom properties").one_in(4) {
+        site.add_defect(site::Defect::KeepsNoVolumeMarks);
+    }
     checks::add_object_checks(&world, &[DCS_CLUSTER, DCS_MACHINE, DCS_POOL]);
     let machines = create_cluster(&world, &random, None)?;
     let addresses: Vec<_> = (0..=machines.len()).map(address).collect();
@@ -54,7 +59,7 @@ async fn run(mut world: World) -> Result<(), Violation> {
     world.journal.add_check(move || checked.check(&addresses));
     interfere(&world, &random, &machines).await;
     if world.user.get(CLUSTER, "c").is_some_and(|cluster| !is_deleting(&cluster)) {
-        let state = mistakes::State { site: Arc::clone(&site), names: 0.into() };
+        let state = mistakes::State { site: Arc::clone(&site), names: 0.into(), has_neighbour: false.into() };
         user::make_mistakes(&world, mistakes::ALL, &state).await?;
     }
     world
@@ -119,7 +124,7 @@ pub(super) fn create_cluster(
         |number: usize| json!({"ip": address(number), "mask": "24", "gateway": "10.0.0.1", "persistentDisk": disks});
     let entries: Vec<_> = (0..=count).map(entry).collect();
     user.create(DCS_POOL, json!({"metadata": {"name": "pool"}, "spec": {"pool": entries}}));
-    create_cluster_objects(world, "c", random.one_in(2))?;
+    create_cluster_objects(user, "c", random.one_in(2))?;
     let names: Vec<_> = (0..count).map(|number| format!("m-{number}")).collect();
     for name in &names {
         create_machine(user, name);
@@ -128,10 +133,9 @@ pub(super) fn create_cluster(
 }
 
 /// Creates a Cluster with its `DCSCluster` and its certificate authority.
-fn create_cluster_objects(world: &World, name: &str, has_rule: bool) -> Result<(), Violation> {
-    let user = &world.user;
+fn create_cluster_objects(user: &Store, name: &str, has_rule: bool) -> Result<(), Violation> {
     let ca = Purpose::ClusterCa
-        .generate(EncryptionAlgorithm::EcdsaP256, None, world.journal.clock().now())
+        .generate(EncryptionAlgorithm::EcdsaP256, None, user.journal().clock().now())
         .map_err(|error| Violation::new("harness", error.to_string()))?;
     let data = json!({"tls.crt": ca.certificate, "tls.key": ca.key.as_str()});
     user.create(SECRET, json!({"metadata": {"name": format!("{name}-ca")}, "stringData": data}));

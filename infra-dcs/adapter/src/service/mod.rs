@@ -8,6 +8,7 @@ mod health;
 pub(crate) mod machines;
 mod media;
 pub(crate) mod placement;
+mod presence;
 pub(crate) mod rules;
 pub(crate) mod share;
 pub(crate) mod tasks;
@@ -105,6 +106,13 @@ impl MachineService for Service {
         request: Request<v1::FindMachinesRequest>,
     ) -> Result<Response<v1::FindMachinesResponse>, Status> {
         answer!(self, request, machines::find)
+    }
+
+    async fn check_inventory(
+        &self,
+        request: Request<v1::CheckInventoryRequest>,
+    ) -> Result<Response<v1::Inventory>, Status> {
+        answer!(self, request, presence::check)
     }
 
     async fn move_machine(&self, request: Request<v1::MoveMachineRequest>) -> Result<Response<v1::Task>, Status> {

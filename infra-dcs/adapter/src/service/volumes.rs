@@ -227,7 +227,9 @@ pub(super) async fn mark_again(session: &Session, request: MarkVolumeRequest) ->
         Err(error) if error.reason == Reason::NotFound => return Err(unmarked()),
         checked => checked?,
     };
-    marks::of_volume(permit.object()).ok_or_else(unmarked)?;
+    if marks::of_volume(permit.object()).is_none() && !request.take_over {
+        return Err(unmarked());
+    }
     write_marks(session, &permit, &owner).await.map(|()| tasks::done(&request.urn))
 }
 

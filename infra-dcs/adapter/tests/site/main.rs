@@ -11,6 +11,7 @@ mod metrics;
 mod names;
 mod orphans;
 mod ownership;
+mod presence;
 mod process;
 mod protection;
 mod refusals;

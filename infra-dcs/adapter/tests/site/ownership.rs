@@ -23,6 +23,7 @@ const OPEN: &[&str] = &[
     "ResolvePlacement",
     "ListComputeClusters",
     "GetSiteHealth",
+    "CheckInventory",
     "GetMachine",
     "FindMachines",
     "FindVolumes",
@@ -194,7 +195,7 @@ impl Site {
             "DetachVolume" => send!(detach_volume, DetachVolumeRequest { machine_urn: VM, volume_urn: volume }),
             "CreateVolume" => send!(create_volume, CreateVolumeRequest { name: "data", size_gib: 1_u64 }),
             "AdoptVolume" => send!(adopt_volume, AdoptVolumeRequest { urn: volume, name: "data" }),
-            "MarkVolume" => send!(mark_volume, MarkVolumeRequest { urn: volume }),
+            "MarkVolume" => send!(mark_volume, MarkVolumeRequest { urn: volume, take_over: true }),
             "DeleteVolume" => send!(delete_volume, DeleteVolumeRequest { urn: volume, name: "data" }),
             "PutExclusionRule" => send!(
                 put_exclusion_rule,
@@ -256,7 +257,7 @@ async fn accepts_every_call_after_a_move_and_on_objects_without_mark() {
             moved.management_cluster = "next".into();
         }
         assert_eq!(Site::default().refusal(method, moved.clone()).await, None, "{method}");
-        assert_eq!(unmarked.refusal(method, moved).await.is_some(), *method == "MarkVolume", "{method}");
+        assert_eq!(unmarked.refusal(method, moved).await, None, "{method}");
     }
 }
 

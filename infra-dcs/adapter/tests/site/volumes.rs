@@ -289,8 +289,11 @@ async fn marks_only_the_volume_of_the_same_disk_again() {
         .await;
         let (service, session) = at(&stub).await;
         let owner = Some(v1::Owner { resource, management_cluster: "next".into(), ..owner() });
-        let outcome =
-            seen(service.mark_volume(Request::new(v1::MarkVolumeRequest { session, urn: URN.into(), owner })).await);
+        let outcome = seen(
+            service
+                .mark_volume(Request::new(v1::MarkVolumeRequest { session, urn: URN.into(), owner, take_over: false }))
+                .await,
+        );
         assert_eq!(outcome.err().map(|error| error.reason), expected);
         let written =
             stub.calls(|call| call.is("POST", "/properties/custom") && call.body.to_string().contains("next"));

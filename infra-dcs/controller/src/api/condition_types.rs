@@ -18,6 +18,8 @@ pub const DISKS: &str = "PersistentDisksReady";
 pub const NETWORK: &str = "NetworkUpToDate";
 /// Only reported as false: the boot medium may still exist.
 pub const MEDIA_DELETED: &str = "BootMediumDeleted";
+/// Only reported as false: the VM is not changed, because it is not certain that it belongs to this machine alone.
+pub const OWNED: &str = "VMOwned";
 /// The site accepts the credentials.
 pub const CREDENTIALS: &str = "CredentialsValid";
 /// Only reported as true: a certificate in the `caBundle` of the site expires soon.
@@ -31,4 +33,4 @@ pub const FAILURE_DOMAINS: &str = "FailureDomainsReady";
 
 /// Conditions that are removed when they no longer apply.
 pub const OPTIONAL: &[&str] =
-    &[super::STALLED, NETWORK, STOP_PENDING, DISKS, EXPIRING, CONTROL_PLANE_HA, ANTI_AFFINITY, FAILURE_DOMAINS];
+    &[super::STALLED, NETWORK, OWNED, STOP_PENDING, DISKS, EXPIRING, CONTROL_PLANE_HA, ANTI_AFFINITY, FAILURE_DOMAINS];

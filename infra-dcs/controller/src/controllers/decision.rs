@@ -8,7 +8,7 @@ use dcs_proto::MachineError;
 use crate::site::Site;
 
 /// Maximum number of reads from the site per decision. Each read adds a missing fact, so more reads indicate a loop.
-pub const MAX_READS: usize = 6;
+pub const MAX_READS: usize = 10;
 
 /// A fact that is read from the site.
 #[derive(Clone, Debug, Default)]

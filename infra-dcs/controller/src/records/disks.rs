@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::digest;
 use jiff::Timestamp;
+use manager::ObjectKey;
 use serde::{Deserialize, Serialize};
 
 use super::format;
@@ -31,11 +32,25 @@ impl DiskKey {
         Self { ip: ip.to_owned(), slot }
     }
 
+    /// Returns `namespace/pool/ip/slot`, by which marks and records name the disk.
+    pub fn resource(&self, pool: &DCSIpHostnamePool) -> String {
+        format!("{}/{self}", ObjectKey::of(pool))
+    }
+
     /// Returns the name of the volume: the name of the pool and the first 8 hex digits of the SHA-256 of `ip/slot`.
     pub fn volume_name(&self, pool: &str) -> String {
-        let hash = digest::digest(&digest::SHA256, self.to_string().as_bytes());
-        format!("{pool}-{}", hex::encode(&hash.as_ref()[..4]))
+        with_hash(pool, &self.to_string())
     }
+}
+
+/// Returns the name of a volume whose usual name a pool of another namespace has taken. `resource` is that of its disk.
+pub fn second_volume_name(resource: &str) -> String {
+    with_hash(resource.split('/').nth(1).unwrap_or_default(), resource)
+}
+
+fn with_hash(pool: &str, text: &str) -> String {
+    let hash = digest::digest(&digest::SHA256, text.as_bytes());
+    format!("{pool}-{}", hex::encode(&hash.as_ref()[..4]))
 }
 
 impl std::fmt::Display for DiskKey {
@@ -67,7 +82,11 @@ pub type DiskRecords = BTreeMap<DiskKey, DiskRecord>;
 /// Persistent state of a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct DiskRecord {
+    /// `namespace/pool/ip/slot` of the disk, once its volume is known to belong to it. Elsewhere, the record is a copy.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub disk: String,
     /// Name of the `DCSCluster` whose site has the volume.
     pub cluster: String,
     /// Name of the Machine that uses the disk or used it last.
@@ -83,6 +102,9 @@ pub struct DiskRecord {
     /// its name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
+    /// Whether the volume has its [`second_volume_name`].
+    #[serde(skip_serializing_if = "is_false")]
+    pub has_second_name: bool,
     /// Size of the volume in GiB.
     #[serde(skip_serializing_if = "is_zero")]
     pub size: u64,
@@ -128,6 +150,11 @@ pub struct DiskRecord {
 }
 
 impl DiskRecord {
+    /// Returns whether the record names another disk than `resource`.
+    pub fn is_copy(&self, resource: &str) -> bool {
+        !self.disk.is_empty() && self.disk != resource
+    }
+
     /// Returns whether the disk has or may have a volume of another `DCSCluster`.
     pub fn is_of_other_than(&self, cluster: &str) -> bool {
         !self.cluster.is_empty() && self.cluster != cluster && (self.volume.is_some() || self.attempt.is_some())

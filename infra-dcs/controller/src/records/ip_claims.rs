@@ -50,6 +50,9 @@ pub struct IpClaim {
     /// URN of the machine's last VM.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub vm: String,
+    /// Namespace of the machine, once it has a VM. In any other, the claim is a copy and is ignored.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub namespace: String,
     /// Name of the machine's Cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster: String,
@@ -86,6 +89,7 @@ impl IpClaim {
             self.retained = user.is_deleting() || vm.is_empty() || self.vm != vm;
         } else if !vm.is_empty() {
             vm.clone_into(&mut self.vm);
+            self.namespace = user.machine.namespace().unwrap_or_default();
             if let Some(cluster) = user.cluster {
                 cluster.clone_into(&mut self.cluster);
             }
@@ -218,11 +222,10 @@ pub fn find_abandoned(claims: &IpClaims, now: Timestamp) -> (Vec<(&String, &IpCl
 /// Returns the claims that a pool records. An annotation that cannot be parsed counts as empty; the records of the
 /// machines still protect their entries.
 pub fn from_pool(pool: &DCSIpHostnamePool) -> IpClaims {
-    let annotations = pool.metadata.annotations.as_ref();
-    annotations
-        .and_then(|annotations| annotations.get(ANNOTATION))
-        .and_then(|json| serde_json::from_str(json).ok())
-        .unwrap_or_default()
+    let json = pool.annotations().get(ANNOTATION);
+    let mut claims: IpClaims = json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+    claims.retain(|_, claim| claim.namespace.is_empty() || pool.metadata.namespace.as_ref() == Some(&claim.namespace));
+    claims
 }
 
 /// Returns the name and value of the annotation for these claims.

@@ -1,8 +1,6 @@
 //! Persistent state of a machine, stored as an annotation of its `DCSMachine`. The status is rebuilt from it.
 
-use cluster_api::labels;
 use jiff::{SignedDuration, Timestamp};
-use kube::ResourceExt;
 use manager::ObjectKey;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +13,16 @@ pub const ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-record";
 /// Persistent state of a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRecord {
+    /// `namespace/name` of the `DCSMachine` to which the record and the VM belong. In any other, the record is a copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object: Option<String>,
+    /// UID of the `DCSMachine` when the mark of its VM named this management cluster. A move or a restore gives the object
+    /// another UID. If the mark changes while the UID remains, a second management cluster runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_as: Option<String>,
+    /// UID of that second management cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rival: Option<String>,
     /// Copy of the claimed pool entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkConfig>,
@@ -33,7 +41,7 @@ pub struct MachineRecord {
     /// URNs of the volumes that were created with the VM. Only these are deleted with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,
-    /// Management cluster for which the owner mark of the VM was written again.
+    /// UID of the `DCSMachine` for which the site was asked to mark the VM, until the mark is seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marked_for: Option<String>,
     /// Whether the VM has been moved into its folder.
@@ -261,25 +269,33 @@ impl MachineRecord {
     pub fn ip(&self) -> Option<&str> {
         self.network.as_ref()?.ip.as_deref()
     }
-}
 
-/// Returns the key by which waiting machines are ordered: control plane machines first, then older ones.
-pub fn queue_order(machine: &DCSMachine) -> (bool, Option<Timestamp>, ObjectKey) {
-    let is_worker = !machine.labels().contains_key(labels::CONTROL_PLANE);
-    (is_worker, machine.metadata.creation_timestamp.as_ref().map(|time| time.0), ObjectKey::of(machine))
-}
-
-/// Returns the record of a machine whose VM is being created or queued for creation. A VM that waits for its persistent
-/// disks has been created.
-pub fn queued_record(machine: &DCSMachine) -> Option<MachineRecord> {
-    if machine.metadata.deletion_timestamp.is_some() || machine.spec.provider_id.is_some() {
-        return None;
+    /// Returns whether the record, or the VM that it names, belongs to another `DCSMachine`.
+    pub fn is_copy(&self, machine: &DCSMachine) -> bool {
+        self.object.as_ref().is_some_and(|object| *object != ObjectKey::of(machine).to_string())
     }
-    let has_begun = |record: &MachineRecord| record.placement.is_some() || record.attempt.is_some();
-    let record =
-        MachineRecord::from_machine(machine).ok().filter(|record| has_begun(record) && record.disks.is_none())?;
-    let is_cloned = machine.spec.vm_urn.is_some() && record.task.as_ref().is_none_or(|task| task.work != Work::Create);
-    (record.attempt.is_none() || !is_cloned).then_some(record)
+
+    /// Returns whether this very object has held the VM.
+    pub fn is_held_by(&self, machine: &DCSMachine) -> bool {
+        self.held_as.is_some() && self.held_as == machine.metadata.uid
+    }
+
+    /// Returns the other management cluster that this very object has found in the mark of its VM.
+    pub fn rival_of(&self, machine: &DCSMachine) -> Option<&String> {
+        self.rival.as_ref().filter(|_| self.is_held_by(machine))
+    }
+
+    /// Records that a machine holds its VM, alone or beside another management cluster.
+    pub fn hold(&mut self, machine: &DCSMachine, rival: Option<&str>) {
+        self.held_as.clone_from(&machine.metadata.uid);
+        self.rival = rival.map(str::to_owned);
+        self.marked_for = None;
+    }
+}
+
+/// Returns whether a machine is a copy of another. It has no VM, holds no address, and is in no rule.
+pub fn is_copy(machine: &DCSMachine) -> bool {
+    MachineRecord::from_machine(machine).is_ok_and(|record| record.is_copy(machine))
 }
 
 /// Returns the name of the VM at the site.

@@ -27,9 +27,12 @@ fn addresses(network: &NetworkConfig) -> Vec<(usize, String)> {
     found
 }
 
-/// Returns the addresses of a machine, starting with the primary IPv4 address.
+/// Returns the addresses of a machine, starting with the primary IPv4 address. A copy has none.
 pub fn nics(machine: &DCSMachine) -> Vec<Nic> {
     let record = MachineRecord::from_machine(machine).ok();
+    if record.as_ref().is_some_and(|record| record.is_copy(machine)) {
+        return Vec::new();
+    }
     let Some(network) = ip_claims::recorded_network(machine, record.as_ref()) else { return Vec::new() };
     let port_groups = record.and_then(|record| record.placement).unwrap_or_default().port_groups;
     let nic = |(index, address): (usize, String)| Nic {

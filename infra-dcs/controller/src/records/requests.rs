@@ -1,4 +1,4 @@
-//! Annotations with which users request a single action on a pool.
+//! Annotations with which users request a single action on a pool or a machine.
 //!
 //! A request can name a VM or a volume by its URN, which no later one has. One that names a pool entry could hit a later
 //! VM or volume if it stays in Git, so the pool records which of them were served.
@@ -16,6 +16,8 @@ pub const RELEASE_ENTRIES: &str = "infrastructure.cluster.x-k8s.io/release-entri
 pub const RECREATE_VOLUMES: &str = "infrastructure.cluster.x-k8s.io/recreate-volumes";
 /// Deletes volumes whose entry or pool was deleted: their URNs, separated by commas.
 pub const DELETE_VOLUMES: &str = "infrastructure.cluster.x-k8s.io/delete-volumes";
+/// Confirms the loss of what a doubtful site does not find: the VM of a `DCSMachine`, or volumes of a pool, by their URNs.
+pub const CONFIRM_LOST: &str = "infrastructure.cluster.x-k8s.io/confirm-lost";
 /// Record of the served items of each request, as JSON.
 pub const SERVED: &str = "infrastructure.cluster.x-k8s.io/dcs-served-requests";
 
@@ -25,8 +27,8 @@ const COMMANDS: [&str; 3] = ["kubectl-annotate", "kubectl-edit", "kubectl-patch"
 type Served = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the items of a request.
-pub fn items(pool: &DCSIpHostnamePool, request: &str) -> BTreeSet<String> {
-    let text = pool.annotations().get(request).map(String::as_str).unwrap_or_default();
+pub fn items(object: &impl ResourceExt, request: &str) -> BTreeSet<String> {
+    let text = object.annotations().get(request).map(String::as_str).unwrap_or_default();
     text.split([',', ';', ' ', '\n']).map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 

@@ -45,11 +45,15 @@ impl Role {
         }
     }
 
-    /// Returns the rules in the annotation.
+    /// Returns the rules in the annotation. Those of another namespace, which a copy of its `DCSCluster` lists, are ignored.
     pub fn recorded(self, infra: &DCSCluster) -> BTreeSet<RuleKey> {
         let json = infra.annotations().get(self.annotation());
         let rules: Vec<String> = json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
-        rules.iter().map(|rule| RuleKey::from_record(rule, infra)).collect()
+        let is_own = |rule: &RuleKey| match self {
+            Self::ControlPlane => rule.name == control_plane_rule(infra),
+            Self::Workers => rule.name.starts_with(&worker_prefix(infra)),
+        };
+        rules.iter().map(|rule| RuleKey::from_record(rule, infra)).filter(is_own).collect()
     }
 
     /// Returns the rules that may exist at the site.
@@ -101,7 +105,11 @@ pub fn default_name(infra: &DCSCluster) -> String {
 /// plane.
 pub fn worker_rule(machine: &DCSMachine) -> String {
     let deployment = machine.labels().get(labels::DEPLOYMENT_NAME).cloned().unwrap_or_default();
-    shortened(format!("capi-{}_{deployment}", machine.namespace().unwrap_or_default()))
+    shortened(format!("{}{deployment}", worker_prefix(machine)))
+}
+
+fn worker_prefix(object: &impl ResourceExt) -> String {
+    format!("capi-{}_", object.namespace().unwrap_or_default())
 }
 
 fn shortened(name: String) -> String {

@@ -32,7 +32,8 @@ impl DeferredEnqueuer {
         }
     }
 
-    pub(super) fn enqueue(&self, key: ObjectKey) {
+    /// Enqueues an object. Does nothing before the controller exists.
+    pub fn enqueue(&self, key: ObjectKey) {
         if let Some(enqueue) = self.0.get() {
             enqueue(key);
         }

@@ -23,6 +23,29 @@ impl Site {
         unless_missing(self.vm(urn).await)
     }
 
+    /// Returns whether the site finds any object of a kind. Only then does "not found" say something about another one.
+    pub async fn finds_any(&self, kind: v1::InventoryKind) -> Result<bool, MachineError> {
+        let checked = self.call(|mut client, session| async move {
+            client.check_inventory(v1::CheckInventoryRequest { session, kind: kind.into() }).await
+        });
+        match checked.await {
+            // An older adapter cannot check this.
+            Err(error) if error.reason == Reason::Unsupported => Ok(true),
+            answer => Ok(answer?.finds_objects),
+        }
+    }
+
+    /// Passes on the answer of a call. "Not found" from a site that finds no VM at all becomes a temporary error.
+    pub async fn unless_doubtful<T>(&self, answer: Result<T, MachineError>) -> Result<T, MachineError> {
+        match answer {
+            Err(error) if error.reason == Reason::NotFound && !self.finds_any(v1::InventoryKind::Machines).await? => {
+                let message = format!("{error}, but the site finds no VM or VM template either; check its manager");
+                Err(MachineError::new(Reason::Busy, message))
+            }
+            answer => answer,
+        }
+    }
+
     /// Returns the VMs that match a query.
     pub async fn find_vms(&self, query: v1::FindMachinesRequest) -> Result<Vec<v1::Machine>, MachineError> {
         let found = self.call(|mut client, session| {
@@ -33,9 +56,10 @@ impl Site {
     }
 
     /// Returns the last lines of a VM's console output.
-    pub async fn console(&self, urn: &str, lines: u32) -> Result<String, MachineError> {
-        let console = self.call(|mut client, session| async move {
-            client.get_console(v1::GetConsoleRequest { session, urn: urn.to_owned(), lines, owner: None }).await
+    pub async fn console(&self, urn: &str, owner: &v1::Owner, lines: u32) -> Result<String, MachineError> {
+        let console = self.call(|mut client, session| {
+            let request = v1::GetConsoleRequest { session, urn: urn.to_owned(), lines, owner: Some(owner.clone()) };
+            async move { client.get_console(request).await }
         });
         Ok(console.await?.output)
     }
@@ -79,10 +103,12 @@ impl Site {
         &self,
         compute_cluster: &str,
         name: &str,
+        owner: &v1::Owner,
     ) -> Result<Option<v1::ExclusionRule>, MachineError> {
         let rule = self.call(|mut client, session| {
             let (compute_cluster_urn, name) = (compute_cluster.to_owned(), name.to_owned());
-            let request = v1::GetExclusionRuleRequest { session, compute_cluster_urn, name, owner: None };
+            let request =
+                v1::GetExclusionRuleRequest { session, compute_cluster_urn, name, owner: Some(owner.clone()) };
             async move { client.get_exclusion_rule(request).await }
         });
         unless_missing(rule.await)

@@ -68,6 +68,7 @@ fn cloned(world: &World, format: &str) {
     world.change::<DCSMachine>("m", json!({"spec": {"vmUrn": "urn:vm"}}));
     world.site.lock().machines = vec![v1::Machine {
         urn: "urn:vm".to_owned(),
+        name: "m".to_owned(),
         state: v1::PowerState::Stopped.into(),
         disks: vec![v1::Disk { sequence: 1, ..v1::Disk::default() }],
         ..v1::Machine::default()
@@ -151,7 +152,7 @@ async fn deleted_machine_finds_its_vm_by_name_and_owner_if_the_site_lost_the_att
     let vm = |urn: &str, name: &str, uid: &str| v1::Machine {
         urn: urn.to_owned(),
         name: name.to_owned(),
-        owner: Some(v1::Owner { uid: uid.to_owned(), ..v1::Owner::default() }),
+        owner: Some(v1::Owner { uid: uid.to_owned(), resource: "default/m".to_owned(), ..v1::Owner::default() }),
         ..v1::Machine::default()
     };
     world.site.lock().machines = vec![vm("urn:foreign", "m", "another"), vm("urn:own", "m", &uid)];

@@ -39,6 +39,19 @@ async fn entry_of_a_missing_machine_is_released_unless_its_vm_exists() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn entry_of_a_missing_machine_is_kept_while_the_site_finds_nothing() {
+    let world = World::new();
+    world.create_pool(&json!({"10.0.0.7": abandoned("c", "urn:deleted")}));
+    world.site.lock().missing.insert("urn:deleted".to_owned());
+    world.site.lock().finds_nothing = true;
+    world.start();
+    sleep(Duration::from_secs(1800)).await;
+    assert!(world.claims()["10.0.0.7"].is_held_by("deleted"));
+    world.site.lock().finds_nothing = false;
+    world.until("released", || world.claims().is_empty().then_some(())).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn claims_are_unchanged_while_a_cluster_of_the_pool_is_paused() {
     let world = World::new();
     world.create::<Cluster>(json!({"metadata": {"name": "paused"}, "spec": {"paused": true}}));

@@ -17,7 +17,7 @@ fn unhealthy(labels: Value) -> World {
     world.change::<DCSMachine>("m", json!({"spec": {"vmUrn": "urn:vm", "providerID": "dcs://m"}}));
     world.site.lock().machines = vec![v1::Machine {
         urn: "urn:vm".into(),
-        attempt: "of the machine".into(),
+        name: "m".into(),
         state: v1::PowerState::Running.into(),
         ..v1::Machine::default()
     }];

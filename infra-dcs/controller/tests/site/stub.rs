@@ -51,6 +51,8 @@ pub struct State {
     pub machines: Vec<v1::Machine>,
     /// URNs without a VM. Every other URN has a VM, each on a different host.
     pub missing: BTreeSet<String>,
+    /// Whether the site finds no VM or volume at all.
+    pub finds_nothing: bool,
     pub compute_clusters: Vec<v1::ComputeCluster>,
     /// Hosts and datastores. Without them, the call is not implemented.
     pub health: Option<v1::SiteHealth>,
@@ -308,6 +310,29 @@ macro_rules! service {
                 Ok(Response::new(v1::DeleteExclusionRuleResponse {}))
             }
 
+            async fn check_inventory(
+                &self,
+                _: Request<v1::CheckInventoryRequest>,
+            ) -> Result<Response<v1::Inventory>, Status> {
+                Ok(Response::new(v1::Inventory { finds_objects: !self.0.lock().finds_nothing }))
+            }
+
+            async fn mark_machine(&self, request: Request<v1::MarkMachineRequest>) -> Result<Response<v1::Task>, Status> {
+                let request = request.into_inner();
+                Ok(self.change("MarkMachine", |state| {
+                    if let Some(vm) = state.machines.iter_mut().find(|vm| vm.urn == request.urn) {
+                        vm.owner = request.owner;
+                    }
+                }))
+            }
+
+            async fn mark_volume(&self, request: Request<v1::MarkVolumeRequest>) -> Result<Response<v1::Task>, Status> {
+                let request = request.into_inner();
+                Ok(self.change("MarkVolume", |state| {
+                    state.volumes.iter_mut().find(|volume| volume.urn == request.urn).unwrap().owner = request.owner;
+                }))
+            }
+
             async fn power_off(&self, request: Request<v1::PowerOffRequest>) -> Result<Response<v1::Task>, Status> {
                 let urn = request.into_inner().urn;
                 Ok(self.change("PowerOff", |state| {
@@ -436,8 +461,6 @@ macro_rules! service {
 service! {
     reset_machine(ResetMachineRequest) -> Task,
     move_machine(MoveMachineRequest) -> Task,
-    mark_machine(MarkMachineRequest) -> Task,
-    mark_volume(MarkVolumeRequest) -> Task,
     grow_disk(GrowDiskRequest) -> Task,
     get_console(GetConsoleRequest) -> Console,
     attach_boot_media(AttachBootMediaRequest) -> Task,

@@ -142,7 +142,7 @@ async fn taken_over(world: &World) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn takes_over_cluster_without_changes_at_the_site() {
+async fn takes_over_cluster_and_changes_only_marks() {
     let world = published();
     let plan = takeover::plan(world.manager()).await.unwrap();
     insta::assert_snapshot!(plan);
@@ -152,7 +152,9 @@ async fn takes_over_cluster_without_changes_at_the_site() {
     taken_over(&world).await;
     // Nothing changes later either.
     tokio::time::sleep(std::time::Duration::from_secs(1800)).await;
-    assert_eq!(world.site.lock().changes, Vec::<&str>::new());
+    let mut changes = world.site.lock().changes.clone();
+    changes.sort_unstable();
+    assert_eq!(changes, ["MarkMachine", "MarkMachine", "MarkVolume", "MarkVolume", "MarkVolume"]);
     let claims = world.claims();
     assert_eq!((claims["10.0.0.7"].machine.as_str(), claims["10.0.0.8"].machine.as_str()), ("m-0", "m-1"));
     for (ip, urn) in [("10.0.0.7", "urn:volume-m-0"), ("10.0.0.9", "urn:volume-m-2")] {
@@ -173,7 +175,7 @@ async fn deletes_vm_of_published_provider_and_keeps_its_volume() {
     let disk = disk(&world, "10.0.0.7");
     assert_eq!((disk.volume.as_deref(), disk.vm.as_deref()), (Some("urn:volume-m-0"), None));
     let mut changes = world.site.lock().changes.clone();
-    changes.retain(|change| *change != "PutExclusionRule" && *change != "AdoptVolume");
+    changes.retain(|change| *change != "PutExclusionRule" && *change != "AdoptVolume" && !change.starts_with("Mark"));
     assert_eq!(changes, ["PowerOff", "DetachVolume", "DeleteMachine"]);
 }
 
@@ -185,7 +187,8 @@ async fn never_deletes_vm_of_another_machine() {
     world.start();
     let is_reported = || world.has_event("DCSMachine", "m-0", "VMNameConflict").then_some(());
     world.until("reported", is_reported).await;
-    assert_eq!(world.site.lock().changes, Vec::<&str>::new());
+    let site = world.site.lock();
+    assert!(site.changes.iter().all(|change| change.starts_with("Mark")) && site.machines[0].owner.is_none());
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,7 +209,7 @@ async fn running_vm_of_interrupted_creation_is_kept() {
     world.start();
     taken_over(&world).await;
     assert_eq!(world.get::<DCSMachine>("m-0").unwrap().spec.provider_id.as_deref(), Some("dcs://m-0"));
-    assert_eq!(world.site.lock().changes, Vec::<&str>::new());
+    assert!(world.site.lock().changes.iter().all(|change| change.starts_with("Mark")));
 }
 
 #[tokio::test(start_paused = true)]

@@ -33,6 +33,12 @@ pub enum Defect {
     BootError(&'static str),
     /// Datastores do not list their files, so they cannot be deleted.
     FilesAreUnlisted,
+    /// The manager finds no VM, VM template or volume.
+    DeniesAll,
+    /// The manager does not find this VM.
+    Denies(&'static str),
+    /// The site has no custom properties, so volumes have no marks.
+    KeepsNoVolumeMarks,
 }
 
 impl Site {
@@ -53,10 +59,10 @@ impl Site {
         self.refusals.lock().insert(method, error);
     }
 
-    /// Ends all refusals, defects and outages.
+    /// Ends all refusals, defects and outages. The site gets no new features.
     pub fn repair(&self) {
         self.refusals.lock().clear();
-        self.defects.lock().clear();
+        self.defects.lock().retain(|defect| *defect == Defect::KeepsNoVolumeMarks);
         self.stop_responding(Duration::ZERO);
         self.journal.notify();
     }
@@ -77,6 +83,7 @@ impl Site {
         let check = |(kind, name): (&str, &String)| {
             let reason = match defects.iter().find(|it| matches!(it, Defect::Unresolved(of, _) if *of == kind)) {
                 Some(Defect::Unresolved(_, reason)) => *reason,
+                _ if kind == "VM template" && defects.contains(&Defect::DeniesAll) => Reason::NotFound,
                 _ if name == MISSING => Reason::NotFound,
                 _ if kind == "datastore" && is_lazy => Reason::Invalid,
                 _ => return None,

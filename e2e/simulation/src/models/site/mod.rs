@@ -2,13 +2,18 @@
 //!
 //! The adapter with the site of `dcs-simulator` is not used, because they communicate over TLS sockets in real time.
 
+mod calls;
 mod defects;
 mod people;
 mod service;
 mod transport;
 mod volumes;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use dcs_controller::api::MACHINE_FINALIZER;
 use dcs_proto::{
@@ -20,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
 
+pub use calls::NEIGHBOUR;
 pub use defects::Defect;
 pub use transport::transport;
 
@@ -77,6 +83,7 @@ impl Task {
 
 #[derive(Clone, Debug)]
 struct BootMedia {
+    owner: Option<v1::Owner>,
     user_data: Vec<u8>,
     network_data: Vec<u8>,
 }
@@ -92,7 +99,12 @@ struct State {
     volumes: BTreeMap<String, v1::Volume>,
     /// URNs of the volumes whose deletion a user has requested.
     given_up: Vec<String>,
-    was_restored: bool,
+    /// URNs of the VMs whose marks the provider does not see. The invariants still know their owners.
+    unmarked: BTreeSet<String>,
+    /// Times of the calls that were to change each object.
+    changes: BTreeMap<String, Vec<Instant>>,
+    /// Owner of each rule.
+    rule_owners: BTreeMap<String, v1::Owner>,
     rules: BTreeMap<String, v1::ExclusionRule>,
     tasks: BTreeMap<String, Task>,
     watchers: Vec<mpsc::Sender<Result<v1::Task, Status>>>,
@@ -166,8 +178,9 @@ impl Site {
     }
 
     /// I6: an object has a finalizer before anything is created at the site for it.
-    fn check_finalizer(&self, kind: Kind, name: &str, finalizer: &str, created: &str) {
-        if !self.store.get(kind, name).is_some_and(|object| finalizers(&object).contains(&finalizer)) {
+    fn check_finalizer(&self, kind: Kind, owner: Option<&v1::Owner>, finalizer: &str, created: &str) {
+        let name = owner.and_then(|owner| owner.resource.split('/').nth(1)).unwrap_or_default();
+        if !self.store_of(owner).get(kind, name).is_some_and(|object| finalizers(&object).contains(&finalizer)) {
             self.report("I6", format!("{created} is created, but {} {name} has no finalizer", kind.kind));
         }
     }
@@ -197,8 +210,7 @@ impl Site {
             let message = format!("VM {} has the name {} and another owner", other.urn, request.name);
             return Err(MachineError::new(Reason::Conflict, message).about(FOREIGN_MACHINE, &request.name));
         }
-        let name = owner.resource.rsplit('/').next().unwrap_or_default();
-        self.check_finalizer(DCS_MACHINE, name, MACHINE_FINALIZER, &format!("VM {}", request.name));
+        self.check_finalizer(DCS_MACHINE, Some(&owner), MACHINE_FINALIZER, &format!("VM {}", request.name));
         let number = state.new_number();
         let urn = format!("urn:vms:{number}");
         // Some releases ignore the folder of the request.
@@ -261,11 +273,9 @@ impl Site {
 
     fn delete(&self, request: &v1::DeleteMachineRequest, fails: bool) -> Answer<v1::Task> {
         let state = &mut *self.state.lock();
-        let Some(vm) = state.vms.get(&request.urn) else { return Ok(finished(&request.urn)) };
-        let (owner, caller) = (vm.owner.clone().unwrap_or_default(), request.owner.clone().unwrap_or_default());
-        if owner.uid != caller.uid && owner.resource != caller.resource {
-            return Err(MachineError::new(Reason::Conflict, format!("{} belongs to {}", vm.name, owner.resource)));
-        }
+        let Ok(vm) = self.find_vm(state, &request.urn).and(state.vm(&request.urn)) else {
+            return Ok(finished(&request.urn));
+        };
         let must_survive = |disk: &&v1::Disk| {
             request.surviving_volume_urns.contains(&disk.volume_urn)
                 || request.surviving_volume_names.contains(&disk.name)
@@ -347,7 +357,8 @@ impl Site {
 
     /// Boots a VM as a host of the workload cluster.
     fn boot(&self, state: &mut State, urn: &str) {
-        let Some(vm) = state.vms.get(urn) else { return };
+        // The workload cluster is that of the first namespace.
+        let Some(vm) = state.vms.get(urn).filter(|vm| !calls::is_of_neighbour(vm.owner.as_ref())) else { return };
         let Some(media) = state.media.get(&vm.boot_media) else {
             // Boot media are necessary for the first boot only.
             if !self.workload.has_host(&vm.name) {

@@ -11,9 +11,6 @@ use crate::{
     store::{at, is_deleting},
 };
 
-/// UID of the management cluster from which objects were restored.
-const PREVIOUS: &str = "previous";
-
 fn name_of(owner: Option<&v1::Owner>, field: fn(&v1::Owner) -> &String) -> &str {
     owner.and_then(|owner| field(owner).rsplit('/').next()).unwrap_or_default()
 }
@@ -22,7 +19,9 @@ impl Site {
     /// Order: a VM that has booted is only stopped after the hooks of its Machine, which is being deleted.
     pub(super) fn check_order(&self, state: &State, urn: &str) {
         let Some(vm) = state.vms.get(urn).filter(|_| state.networks.contains_key(urn)) else { return };
-        let Some(machine) = self.store.get(MACHINE, name_of(vm.owner.as_ref(), |owner| &owner.resource)) else {
+        let Some(machine) =
+            self.store_of(vm.owner.as_ref()).get(MACHINE, name_of(vm.owner.as_ref(), |owner| &owner.resource))
+        else {
             return;
         };
         let mut annotations =
@@ -34,7 +33,8 @@ impl Site {
 
     /// Data: a volume is only deleted with its Cluster, or if a user has given it up.
     pub(super) fn check_purpose(&self, state: &State, volume: &v1::Volume) {
-        let cluster = self.store.get(CLUSTER, name_of(volume.owner.as_ref(), |owner| &owner.cluster));
+        let cluster =
+            self.store_of(volume.owner.as_ref()).get(CLUSTER, name_of(volume.owner.as_ref(), |owner| &owner.cluster));
         if volume.owner.is_none()
             || cluster.is_some_and(|it| !is_deleting(&it)) && !state.given_up.contains(&volume.urn)
         {
@@ -148,24 +148,43 @@ impl Site {
         other.map_or(Ok(()), |volume| Err(format!("volume {} has {} GiB", volume.name, volume.size_gib)))
     }
 
-    /// Gives all VMs and volumes the mark of another management cluster. Returns false if that was done before.
-    pub fn mark_for_previous_cluster(&self) -> bool {
+    /// Writes the marks of all VMs and volumes as another management cluster does that has got their objects.
+    pub fn mark_for(&self, management_cluster: &str) {
         let state = &mut *self.state.lock();
-        if std::mem::replace(&mut state.was_restored, true) {
-            return false;
-        }
         let owners =
             state.vms.values_mut().map(|vm| &mut vm.owner).chain(state.volumes.values_mut().map(|it| &mut it.owner));
-        owners.flatten().for_each(|owner| PREVIOUS.clone_into(&mut owner.management_cluster));
-        true
+        for owner in owners.flatten() {
+            management_cluster.clone_into(&mut owner.management_cluster);
+            owner.rival_management_cluster.clear();
+        }
     }
 
-    /// Checks that no VM or volume has the mark of the previous management cluster.
-    pub fn check_marks(&self) -> Result<(), String> {
+    /// Adds a second management cluster to the marks of all VMs.
+    pub fn contest_for(&self, rival: &str) {
+        let state = &mut *self.state.lock();
+        let marks = state.vms.values_mut().filter_map(|vm| vm.owner.as_mut());
+        marks.for_each(|mark| rival.clone_into(&mut mark.rival_management_cluster));
+    }
+
+    /// Hides the marks of all VMs, as if another implementation of the API had created them.
+    pub fn remove_marks(&self) {
+        let state = &mut *self.state.lock();
+        state.unmarked.extend(state.vms.keys().cloned());
+    }
+
+    /// Checks that each VM has a mark, and that each mark of a VM meets a condition.
+    pub fn check_marks(&self, is_right: impl Fn(&v1::Owner) -> bool) -> Result<(), String> {
         let state = self.state.lock();
-        let owners = state.vms.values().map(|vm| &vm.owner).chain(state.volumes.values().map(|volume| &volume.owner));
-        let old = owners.flatten().find(|owner| owner.management_cluster == PREVIOUS);
-        old.map_or(Ok(()), |owner| Err(format!("{} has the old mark", owner.resource)))
+        let wrong = state.vms.values().find(|vm| state.unmarked.contains(&vm.urn) || !vm.owner.iter().all(&is_right));
+        wrong.map_or(Ok(()), |vm| Err(format!("VM {} has the mark {:?}", vm.name, vm.owner)))
+    }
+
+    /// Checks that no volume shows the mark of a management cluster.
+    pub fn check_volume_marks(&self, previous: &str) -> Result<(), String> {
+        let state = self.state.lock();
+        let mut marks = state.volumes.values().filter_map(|volume| self.show_volume(volume.clone())?.owner);
+        let old = marks.find(|mark| mark.management_cluster == previous);
+        old.map_or(Ok(()), |mark| Err(format!("{} has the old mark", mark.resource)))
     }
 
     /// Stops a running VM. Returns whether there is one.

@@ -38,9 +38,12 @@ fn create_vm(site: &Site, machine: &str, name: &str) -> String {
 }
 
 fn create_volume(site: &Site, name: &str) -> String {
-    let request = v1::CreateVolumeRequest { name: name.to_owned(), ..v1::CreateVolumeRequest::default() };
+    let owner = Some(v1::Owner { resource: "ns/pool/10.0.0.5/0".to_owned(), ..v1::Owner::default() });
+    let request = v1::CreateVolumeRequest { name: name.to_owned(), owner, ..v1::CreateVolumeRequest::default() };
     let urn = site.create_volume(request, false).entity_urn;
-    site.state.lock().tasks.clear();
+    let state = &mut *site.state.lock();
+    state.tasks.clear();
+    state.volumes.values_mut().for_each(|volume| volume.owner = None);
     urn
 }
 
@@ -119,4 +122,24 @@ fn reports_vm_and_volume_of_object_without_finalizer() {
     assert_eq!(without_finalizer(DCS_MACHINE, "m", |site| drop(create_vm(site, "n", "a"))), None);
     assert_eq!(without_finalizer(DCS_MACHINE, "m", |site| drop(create_vm(site, "m", "a"))), Some("I6"));
     assert_eq!(without_finalizer(DCS_POOL, "pool", |site| drop(create_volume(site, "data"))), Some("I6"));
+}
+
+#[test]
+fn reports_calls_without_an_owner_for_another_namespace_too_often_or_in_a_dispute() {
+    let calls = |namespace: Option<&str>, times: usize, rival: &str| {
+        violated_rule(|_, site| {
+            let urn = create_vm(site, "m", "a");
+            site.contest_for(rival);
+            let owner = |namespace| v1::Owner {
+                resource: format!("{namespace}/m"),
+                management_cluster: "mc".to_owned(),
+                ..v1::Owner::default()
+            };
+            (0..times).for_each(|_| site.check_change(namespace.map(owner).as_ref(), &[&urn]));
+        })
+    };
+    assert_eq!(calls(Some("ns"), 10, ""), None);
+    assert_eq!(calls(Some("ns"), 11, ""), Some("backoff"));
+    assert_eq!(calls(Some("ns"), 1, "rival"), Some("dispute"));
+    assert_eq!([calls(None, 1, ""), calls(Some(NEIGHBOUR), 1, "")], [Some("owner"); 2]);
 }

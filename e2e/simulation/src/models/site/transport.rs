@@ -38,21 +38,16 @@ async fn handle(
         CallError::ConnectionLost => Status::unavailable(error.to_string()),
         CallError::NoResponse => MachineError::new(Reason::Unreachable, "the site does not respond").into(),
     })?;
-    if let Some(error) = site.refusals.lock().get(method.as_str()) {
-        return Err(error.clone().into());
-    }
+    let mut refusal = site.refusals.lock().get(method.as_str()).cloned();
     let mut fails = site.has_any(|defect| matches!(defect, Defect::TasksFail(failing) if failing == method));
     match fault {
-        Some(CallFault::Refuse(number)) if number % 2 == 0 => {
-            network.journal.record(&network.instance, call, "refused");
-            return Err(refusal(number / 2).into());
-        }
+        Some(CallFault::Refuse(number)) if number % 2 == 0 => refusal = refusal.or(Some(overload(number / 2))),
         Some(CallFault::Refuse(_)) => fails = true,
-        Some(CallFault::ProcessLate(time)) => {
+        Some(CallFault::ProcessLate(time)) if refusal.is_none() => {
             let deadline = if method == "PutBootMedia" { UPLOAD_DEADLINE } else { DEADLINE };
             tokio::spawn(async move {
                 sleep(time.min(deadline)).await;
-                let _ = MachineServiceServer::new(Service { site, fails }).call(request).await;
+                let _ = MachineServiceServer::new(Service { site, fails, refusal }).call(request).await;
                 network.journal.record(&network.instance, call, "processed late");
                 network.journal.notify();
                 network.journal.run_checks();
@@ -61,7 +56,7 @@ async fn handle(
         }
         _ => {}
     }
-    let response = match MachineServiceServer::new(Service { site, fails }).call(request).await {
+    let response = match MachineServiceServer::new(Service { site, fails, refusal }).call(request).await {
         Ok(response) => response,
         Err(never) => match never {},
     };
@@ -74,7 +69,7 @@ async fn handle(
 }
 
 /// Returns an error of an overloaded or broken site.
-fn refusal(number: u8) -> MachineError {
+fn overload(number: u8) -> MachineError {
     let (reason, retry_after) = match number % 6 {
         0 => (Reason::Busy, Some(3)),
         1 => (Reason::Throttled, Some(10)),

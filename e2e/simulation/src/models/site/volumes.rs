@@ -8,7 +8,7 @@ use dcs_proto::{
 };
 use serde_json::Value;
 
-use super::{Answer, Operation, Site, State, finished};
+use super::{Answer, Defect, Operation, Site, State, finished};
 use crate::{
     journal::Violation,
     kinds::DCS_POOL,
@@ -21,7 +21,7 @@ impl Site {
         if let Some(known) = state.volumes.values().find(|volume| volume.name == request.name) {
             return finished(&known.urn);
         }
-        self.check_finalizer(DCS_POOL, "pool", POOL_FINALIZER, &format!("volume {}", request.name));
+        self.check_finalizer(DCS_POOL, request.owner.as_ref(), POOL_FINALIZER, &format!("volume {}", request.name));
         let urn = format!("urn:volumes:{}", state.new_number());
         let volume = v1::Volume {
             urn: urn.clone(),
@@ -73,7 +73,9 @@ impl Site {
     /// I4: a volume is not deleted while it is attached or its pool entry is claimed.
     pub(super) fn delete_volume(&self, request: &v1::DeleteVolumeRequest, fails: bool) -> Answer<v1::Task> {
         let state = &mut *self.state.lock();
-        let Some(volume) = state.volumes.get(&request.urn) else { return Ok(finished(&request.urn)) };
+        let Some(volume) = state.volumes.get(&request.urn).filter(|_| !self.has(Defect::DeniesAll)) else {
+            return Ok(finished(&request.urn));
+        };
         if volume.bound {
             self.report("I4", format!("{} is to be deleted while it is attached", volume.name));
             return Err(MachineError::new(Reason::Conflict, "the volume is attached"));

@@ -24,13 +24,13 @@ pub(super) const CASES: &[Case] = &[
     ),
 ];
 
-fn refer_to_identity(story: &Story<'_>) -> bool {
+pub(super) fn refer_to_identity(story: &Story<'_>) -> bool {
     story.change(DCS_CLUSTER, "c", json!({"identityRef": {"name": "team"}}))
 }
 
 /// Creates an identity for all namespaces unless it exists, and merges a patch into its spec.
 #[allow(clippy::unnecessary_wraps, reason = "it is a cure")]
-fn set_identity(story: &Story<'_>, patch: Value) -> Done {
+pub(super) fn set_identity(story: &Story<'_>, patch: Value) -> Done {
     let store = story.store().within("");
     let spec = json!({"secretName": "login", "site": "site-1", "allowedNamespaces": {"selector": {}}});
     store.create(DCS_IDENTITY, json!({"metadata": {"name": "team"}, "spec": spec}));

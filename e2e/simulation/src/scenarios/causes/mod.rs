@@ -6,6 +6,7 @@ mod cluster;
 mod identity;
 mod ipam;
 mod machine;
+mod ownership;
 mod pool;
 mod story;
 mod why;
@@ -36,6 +37,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
         + machine::CASES.len()
         + ipam::CASES.len()
         + pool::CASES.len()
+        + ownership::CASES.len()
         + identity::CASES.len()) as u64,
     effects: Vec::new,
     mistakes: Vec::new,
@@ -48,7 +50,7 @@ const STUCK: Duration = Duration::from_secs(18 * 60);
 const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 fn cases() -> impl Iterator<Item = &'static Case> {
-    [cluster::CASES, machine::CASES, ipam::CASES, pool::CASES, identity::CASES].into_iter().flatten()
+    [cluster::CASES, machine::CASES, ipam::CASES, pool::CASES, identity::CASES, ownership::CASES].into_iter().flatten()
 }
 
 async fn run(mut world: World) -> Result<(), Violation> {

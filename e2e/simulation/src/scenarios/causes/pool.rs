@@ -77,7 +77,7 @@ pub(super) const CASES: &[Case] = &[
         "VolumeOfAnother",
         |story| {
             change_new_volume(story, |volume| {
-                volume.owner.iter_mut().for_each(|owner| owner.resource = "other/pool".into());
+                volume.owner.iter_mut().for_each(|owner| owner.resource = "ns/other".into());
             })
         },
         DELETE_VOLUME,

@@ -3,7 +3,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use cluster_api::labels::PRE_TERMINATE_HOOK;
@@ -12,7 +12,7 @@ use futures::FutureExt;
 use kube_model::Propagation;
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, check_machines, create_cluster_objects, create_machine_of};
+use super::{TIMEOUT, bad_site, check_machines, create_cluster_objects, create_machine_of, neighbour};
 use crate::{
     journal::{Done, Violation},
     kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE},
@@ -28,6 +28,8 @@ pub(super) struct State {
     pub(super) site: Arc<Site>,
     /// Number of objects that were named.
     pub(super) names: AtomicU64,
+    /// Whether the second namespace exists.
+    pub(super) has_neighbour: AtomicBool,
 }
 
 pub(super) const ALL: &[Mistake<State>] = &[
@@ -50,20 +52,27 @@ pub(super) const ALL: &[Mistake<State>] = &[
     ("corrects a wrong port group", |user, state| correct_port_group(user, state).boxed()),
     ("raises the size of disks", |user, state| raise_size(user, state).boxed()),
     ("retains a VM and commits its release", |user, state| retain_vm(user, state).boxed()),
+    ("has a neighbour who copies its objects", |user, state| neighbour::copy(user, state).boxed()),
+    ("has a neighbour who takes its addresses", |user, state| neighbour::take_addresses(user, state).boxed()),
+    ("starts a second management cluster", |user, state| neighbour::second_management_cluster(user, state).boxed()),
+    ("has a manager that denies VMs", |user, state| bad_site::deny(user, state).boxed()),
+    ("has a host that fails", |user, state| bad_site::fail_host(user, state).boxed()),
+    ("has a datastore that fails", |user, state| bad_site::fail_datastore(user, state).boxed()),
+    ("has a site that refuses a call", |user, state| bad_site::fail_call(user, state).boxed()),
 ];
 
-fn new_name(state: &State, prefix: &str) -> String {
+pub(super) fn new_name(state: &State, prefix: &str) -> String {
     format!("{prefix}-{}", 10 + state.names.fetch_add(1, Ordering::Relaxed))
 }
 
-fn add_machine(user: &User<'_>, state: &State) -> String {
+pub(super) fn add_machine(user: &User<'_>, state: &State) -> String {
     let name = new_name(state, "m");
     create_machine_of(&user.world.user, &name, "c", "pool");
     name
 }
 
 /// Returns a worker, which may be new.
-fn worker(user: &User<'_>, state: &State) -> String {
+pub(super) fn worker(user: &User<'_>, state: &State) -> String {
     let mut workers = user.world.user.list(MACHINE);
     workers.retain(|machine| text(machine, "/metadata/name") != "m-0" && !is_deleting(machine));
     user.random
@@ -72,17 +81,22 @@ fn worker(user: &User<'_>, state: &State) -> String {
 }
 
 /// Deletes a Machine and creates another, as a `MachineSet` does.
-fn replace_machine(user: &User<'_>, state: &State, name: &str) -> String {
+pub(super) fn replace_machine(user: &User<'_>, state: &State, name: &str) -> String {
     user.delete(MACHINE, name, user.any_policy());
     add_machine(user, state)
 }
 
-async fn settle(user: &User<'_>) -> Done {
+pub(super) async fn settle(user: &User<'_>) -> Done {
     user.world.wait_until("converges", TIMEOUT, || check_machines(&user.world.user)).await
 }
 
 /// Waits until a condition of an object has a reason, and returns its message.
-async fn wait_for_reason(user: &User<'_>, kind: Kind, name: &str, reason: &str) -> Result<String, Violation> {
+pub(super) async fn wait_for_reason(
+    user: &User<'_>,
+    kind: Kind,
+    name: &str,
+    reason: &str,
+) -> Result<String, Violation> {
     let find = || {
         let object = user.world.user.get(kind, name).unwrap_or_default();
         let found = items(&object, "/status/conditions").find(|condition| condition["reason"] == reason);
@@ -94,14 +108,14 @@ async fn wait_for_reason(user: &User<'_>, kind: Kind, name: &str, reason: &str) 
     find().map_err(|missing| Violation::new("advice", missing))
 }
 
-async fn wait_until_gone(user: &User<'_>, kind: Kind, name: &str) -> Done {
+pub(super) async fn wait_until_gone(user: &User<'_>, kind: Kind, name: &str) -> Done {
     let is_gone = || {
         user.world.user.get(kind, name).map_or(Ok(()), |object| Err(format!("{name} remains: {}", object["status"])))
     };
     user.world.wait_until("advice", TIMEOUT, is_gone).await
 }
 
-fn entries(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+pub(super) fn entries(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
     spec["pool"].as_array_mut().into_iter().flatten()
 }
 
@@ -162,10 +176,16 @@ fn replace_objects(user: &User<'_>, state: &State) -> Done {
 /// The objects are restored in another management cluster, without status and owners.
 async fn restore(user: &User<'_>, state: &State) -> Done {
     settle(user).await?;
-    if state.site.mark_for_previous_cluster() {
-        clusterctl_move::run(user.world, &user.random, false).await;
-    }
-    user.world.wait_until("marks", TIMEOUT, || state.site.check_marks()).await
+    let previous = new_name(state, "management");
+    // The marks are those of the management cluster that is lost. The objects are paused until they are restored.
+    let mark = async {
+        tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        state.site.mark_for(&previous);
+    };
+    tokio::join!(clusterctl_move::run(user.world, &user.random, false), mark);
+    let is_current = |mark: &dcs_proto::v1::Owner| mark.management_cluster != previous;
+    let are_current = || state.site.check_marks(is_current).and(state.site.check_volume_marks(&previous));
+    user.world.wait_until("marks", TIMEOUT, are_current).await
 }
 
 /// Another cluster gets an entry or waits for one, and is deleted, while the volumes of the first one are not in use.
@@ -174,7 +194,7 @@ async fn share_pool(user: &User<'_>, state: &State) -> Done {
     settle(user).await?;
     user.delete(MACHINE, &name, Propagation::Background);
     wait_until_gone(user, MACHINE, &name).await?;
-    create_cluster_objects(user.world, "d", false)?;
+    create_cluster_objects(&user.world.user, "d", false)?;
     create_machine_of(&user.world.user, &new_name(state, "d"), "d", "pool");
     user.look_away().await;
     user.delete(CLUSTER, "d", user.any_policy());

@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 
 use cluster_api::conditions::ConditionUpdate;
-use dcs_proto::{MachineError, error::Reason, v1};
+use dcs_proto::{
+    MachineError,
+    error::{FOREIGN_MACHINE, Reason},
+    v1,
+};
 use kube::ResourceExt;
 use manager::{ObjectKey, ReconcileError, fault};
 use serde_json::{Value, json};
@@ -123,13 +127,7 @@ impl ClusterReconciler {
             compute_cluster_urn: key.compute_cluster.clone(),
             name: key.name.clone(),
             machine_urns: machine_urns.into_iter().collect(),
-            owner: Some(v1::Owner {
-                rival_management_cluster: String::new(),
-                management_cluster: self.management.uid().await?,
-                resource: context.key.to_string(),
-                uid: context.infra.metadata.uid.clone().unwrap_or_default(),
-                cluster: context.key.to_string(),
-            }),
+            owner: Some(self.owner_mark(context).await?),
         };
         let call = site.call(|mut client, session| {
             let request = v1::PutExclusionRuleRequest { session, ..desired.clone() };
@@ -152,13 +150,17 @@ impl ClusterReconciler {
             recorded = known.union(desired).cloned().collect();
             self.record_rules(context, role, &recorded).await?;
         }
+        let owner = self.owner_mark(context).await?;
         for rule in known.difference(desired) {
             let call = site.call(|mut client, session| {
                 let (compute_cluster_urn, name) = (rule.compute_cluster.clone(), rule.name.clone());
-                let request = v1::DeleteExclusionRuleRequest { session, compute_cluster_urn, name, owner: None };
+                let request =
+                    v1::DeleteExclusionRuleRequest { session, compute_cluster_urn, name, owner: Some(owner.clone()) };
                 async move { client.delete_exclusion_rule(request).await }
             });
-            match fault::around("cluster-delete-rule", call).await {
+            match site.unless_doubtful(fault::around("cluster-delete-rule", call).await).await {
+                // The annotation was copied from the cluster whose VMs are in the rule.
+                Err(error) if error.is_about(FOREIGN_MACHINE) => {}
                 Err(error) if error.reason != Reason::NotFound => return Ok(Err(error)),
                 _ => {}
             }

@@ -9,7 +9,7 @@ mod reconcile_rules;
 mod rule;
 mod watches;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions::{ConditionUpdate, types},
@@ -30,7 +30,7 @@ use crate::{
     api::{
         self, CLUSTER_FINALIZER, DCSCluster, DCSMachine, cluster::ControlPlaneHAStatus, condition_types::CREDENTIALS,
     },
-    caches::Caches,
+    caches::{self, Caches},
     controllers::{STATUS_DELAY, disks, infra::is_external, management::ManagementCluster, secrets::ProtectedSecrets},
     records::rules::{Role, current_status},
     site::{Site, Sites},
@@ -68,6 +68,14 @@ struct ClusterContext {
     infra: Arc<DCSCluster>,
     cluster: Option<Arc<Cluster>>,
     machines: Vec<Arc<DCSMachine>>,
+}
+
+impl ClusterContext {
+    /// Returns the key of the Cluster, which may not exist any more.
+    fn cluster_key(&self) -> ObjectKey {
+        let known = self.cluster.as_deref().map(ObjectKey::of).or_else(|| caches::cluster_key(&*self.infra));
+        known.unwrap_or_else(|| self.key.clone())
+    }
 }
 
 /// Part of the status that is read from the site.
@@ -149,15 +157,16 @@ impl ClusterReconciler {
                 Outcome::Requeue(MISSING)
             });
         }
-        if let Some(role) = Role::ALL.into_iter().find(|role| !role.known(&context.infra).is_empty()) {
+        let is_left = self.is_left(context).await?;
+        if let Some(role) = Role::ALL.into_iter().find(|role| !is_left && !role.known(&context.infra).is_empty()) {
             let Login { condition, site, retry_after } = self.log_in(context).await?;
             let Some(site) = site else {
                 self.update_status(context, vec![condition], current_state(context)).await?;
                 return Ok(Outcome::Requeue(retry_after));
             };
-            if let Err(error) = self.delete_rules_except(context, &site, role, &BTreeSet::new()).await? {
-                self.update_status(context, vec![role.failed(&error)], current_state(context)).await?;
-                return Ok(Outcome::Requeue(MISSING));
+            if let Err((failed, delay)) = self.apply_rules(context, &site, role, &rule::Rules::new()).await? {
+                self.update_status(context, vec![failed], current_state(context)).await?;
+                return Ok(Outcome::Requeue(delay.min(MISSING)));
             }
             // The status must not name deleted rules: without rules, the rest of the deletion needs no credentials.
             let state = SiteState { rule: None, ..current_state(context) };

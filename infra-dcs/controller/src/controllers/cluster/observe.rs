@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_api::{labels, owner, v1beta2::GROUP as CORE};
-use dcs_proto::MachineError;
+use dcs_proto::{MachineError, v1};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use manager::{ObjectKey, ReconcileError, secrets::text};
@@ -11,6 +11,7 @@ use manager::{ObjectKey, ReconcileError, secrets::text};
 use super::{ClusterContext, ClusterReconciler, decide::LoginResult};
 use crate::{
     api::{DCSCluster, cluster::ControlPlaneHAMember},
+    records::management,
     site::{Purpose, Site, credentials::describe_secret},
 };
 
@@ -26,6 +27,22 @@ impl ClusterReconciler {
         let mut machines = name.map(|name| self.caches.machines_of_cluster(&key.with_name(name))).unwrap_or_default();
         machines.retain(|machine| !machine.is_stray());
         ClusterContext { key, infra, cluster, machines }
+    }
+
+    /// Returns the owner that the calls on the rules of a cluster name.
+    pub(super) async fn owner_mark(&self, context: &ClusterContext) -> Result<v1::Owner, ReconcileError> {
+        Ok(v1::Owner {
+            management_cluster: self.management.uid().await?,
+            resource: context.key.to_string(),
+            uid: context.infra.metadata.uid.clone().unwrap_or_default(),
+            cluster: context.cluster_key().to_string(),
+            rival_management_cluster: String::new(),
+        })
+    }
+
+    /// Returns whether a person has left everything of the cluster at the site to another management cluster.
+    pub(super) async fn is_left(&self, context: &ClusterContext) -> Result<bool, ReconcileError> {
+        Ok(management::left_to(&context.infra, &self.management.uid().await?).is_some())
     }
 
     /// Returns the validities of the certificates in `caBundle`.

@@ -14,7 +14,10 @@ use super::{
 };
 use crate::{
     api::{Condition, cluster::ControlPlaneHAStatus, condition},
-    records::rules::{Role, current_status},
+    records::{
+        recent_calls::Delayed,
+        rules::{Role, current_status},
+    },
     site::Site,
 };
 
@@ -26,6 +29,15 @@ impl ClusterReconciler {
         site: &Site,
         role: Role,
     ) -> Result<RuleOutcome, ReconcileError> {
+        if self.is_left(context).await? || self.caches.rival_of(&context.cluster_key()).is_some() {
+            let message = "the rules are not changed while another management cluster holds the VMs";
+            let condition = (!role.known(&context.infra).is_empty()).then(|| role.pending(message));
+            return Ok(RuleOutcome {
+                status: current_status(&context.infra),
+                condition,
+                requeue_after: Some(RETRY_DELAY),
+            });
+        }
         if let Some(machine) = context.machines.iter().find(|machine| is_unrecorded(&context.infra, machine, role)) {
             let message = format!("waiting until the VM of DCSMachine {} has been read", machine.name_any());
             let (status, condition) = (current_status(&context.infra), Some(role.pending(message)));
@@ -36,13 +48,9 @@ impl ClusterReconciler {
         let rules: Rules = members.into_iter().filter(|(_, members)| members.len() > 1).collect();
         let indexes = match self.apply_rules(context, site, role, &rules).await? {
             Ok(indexes) => indexes,
-            Err(error) => {
-                let condition = role.failed(&error);
-                if matches!(error.reason, Reason::Conflict | Reason::Invalid | Reason::Unsupported) {
-                    self.emit_warning(context, "KeepingRule", &condition.reason, &condition.message).await;
-                }
-                let (status, requeue_after) = (current_status(&context.infra), Some(RETRY_DELAY));
-                return Ok(RuleOutcome { status, condition: Some(condition), requeue_after });
+            Err((condition, delay)) => {
+                let status = current_status(&context.infra);
+                return Ok(RuleOutcome { status, condition: Some(condition), requeue_after: Some(delay) });
             }
         };
         let reported = context.infra.status.as_ref();
@@ -62,8 +70,34 @@ impl ClusterReconciler {
         Ok(RuleOutcome { status: status(rules, &indexes), condition, requeue_after })
     }
 
+    /// Changes the rules at the site, unless the same change has just failed. Returns their indexes, or the condition that
+    /// reports the failure and the delay before the next attempt.
+    pub(super) async fn apply_rules(
+        &self,
+        context: &ClusterContext,
+        site: &Site,
+        role: Role,
+        rules: &Rules,
+    ) -> Result<Result<Vec<i64>, (ConditionUpdate, Duration)>, ReconcileError> {
+        let (calls, object) = (&self.caches.recent_calls, context.key.with_name(format!("{}/rules", context.key.name)));
+        let change = format!("{role:?} {rules:?}");
+        if let Some(Delayed { delay, refusal: Some(refusal) }) = calls.delay(&object, &change, self.clock.now()) {
+            return Ok(Err((refusal, delay)));
+        }
+        let error = match self.change_rules(context, site, role, rules).await? {
+            Ok(indexes) => return Ok(Ok(indexes)),
+            Err(error) => error,
+        };
+        let condition = role.failed(&error);
+        if matches!(error.reason, Reason::Conflict | Reason::Invalid | Reason::Unsupported) {
+            self.emit_warning(context, "KeepingRule", &condition.reason, &condition.message).await;
+        }
+        calls.insert(&object, &change, Some(condition.clone()), self.clock.now());
+        Ok(Err((condition, RETRY_DELAY)))
+    }
+
     /// Deletes rules that are not needed, and creates or corrects the others. Returns their indexes at the site.
-    async fn apply_rules(
+    async fn change_rules(
         &self,
         context: &ClusterContext,
         site: &Site,
@@ -73,10 +107,10 @@ impl ClusterReconciler {
         if let Err(error) = self.delete_rules_except(context, site, role, &rules.keys().cloned().collect()).await? {
             return Ok(Err(error));
         }
-        let mut indexes = Vec::new();
+        let (mut indexes, owner) = (Vec::new(), self.owner_mark(context).await?);
         for (key, members) in rules {
             let urns: BTreeSet<String> = members.iter().filter_map(|member| member.vm_urn.clone()).collect();
-            let rule = match site.find_exclusion_rule(&key.compute_cluster, &key.name).await {
+            let rule = match site.find_exclusion_rule(&key.compute_cluster, &key.name, &owner).await {
                 Ok(Some(rule)) if urns.iter().eq(&BTreeSet::from_iter(rule.machine_urns.clone())) => Ok(rule),
                 Ok(_) => self.put_rule(context, site, key, urns).await?,
                 Err(error) => Err(error),

@@ -15,7 +15,7 @@ use crate::{
         condition_types,
     },
     records::{
-        machine::MachineRecord,
+        machine::{MachineRecord, is_copy},
         rules::{Role, RuleKey, control_plane_rule, current_status, worker_rule},
     },
 };
@@ -77,6 +77,9 @@ pub(super) fn is_enabled(infra: &DCSCluster) -> bool {
 pub(super) fn role(machine: &DCSMachine) -> Option<Role> {
     let (labels, spec) = (machine.labels(), &machine.spec);
     if machine.metadata.deletion_timestamp.is_some() || spec.provider_id.is_none() || spec.vm_urn.is_none() {
+        return None;
+    }
+    if is_copy(machine) {
         return None;
     }
     if labels.contains_key(labels::CONTROL_PLANE) {

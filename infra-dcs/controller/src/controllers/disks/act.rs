@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{
     DiskReconciler, Planned,
-    decide::Call,
+    decide::{Call, Plan},
     limits,
     observe::{Disk, Readings},
     outcome::{Answer, after_call},
@@ -38,7 +38,26 @@ pub const EFFECTS: &[&str] = &[
     "disks-remove-request",
 ];
 
+/// Returns the object for which a call counts, and a description by which its repetitions can be recognized.
+fn describe_call(pool: &DCSIpHostnamePool, disk: &Disk, call: &Call) -> (ObjectKey, String) {
+    let changes_vm = matches!(call, Call::Attach { .. } | Call::Detach { .. } | Call::Grow { .. });
+    let machine = disk.holder.as_ref().filter(|_| changes_vm).map(|holder| ObjectKey::of(&*holder.machine));
+    (machine.unwrap_or_else(|| ObjectKey::of(pool).with_name(disk.key.resource(pool))), format!("{call:?}"))
+}
+
 impl DiskReconciler {
+    /// Takes the call out of a plan if it must wait. A creation that is not requested is not recorded either.
+    pub(super) fn delay_call(&self, pool: &DCSIpHostnamePool, disk: &Disk, records: &DiskRecords, plan: Plan) -> Plan {
+        let Some((object, description)) = plan.call.as_ref().map(|call| describe_call(pool, disk, call)) else {
+            return plan;
+        };
+        let Some(delayed) = self.caches.recent_calls.delay(&object, &description, self.clock.now()) else {
+            return plan;
+        };
+        let record = if plan.call == Some(Call::Create) { records.get(&disk.key).cloned() } else { plan.record };
+        Plan { record, call: None, requeue_after: Some(delayed.delay), ..plan }
+    }
+
     /// Writes the records of the planned calls before they are made. The write fails if the pool has changed since it
     /// was read; the next reconcile then plans again, so that no entry is changed after another machine claimed it.
     ///
@@ -102,6 +121,8 @@ impl DiskReconciler {
                 Ok(()) => self.call(site, disk, call).await?,
                 Err(refusal) => Err(refusal),
             };
+            let (object, description) = describe_call(&pool, disk, call);
+            self.caches.recent_calls.insert(&object, &description, None, self.clock.now());
             after.insert(disk.key.clone(), after_call(recorded, call, &answer, self.clock.now()));
         }
         if after != before {
@@ -148,9 +169,10 @@ impl DiskReconciler {
                 });
                 fault::around("disks-attach", attached).await
             }
-            Call::Mark { volume, .. } => {
+            Call::Mark { volume, take_over, .. } => {
                 let marked = site.call(|mut client, session| {
-                    let request = v1::MarkVolumeRequest { session, urn: volume.clone(), owner: Some(owner.clone()) };
+                    let (urn, owner) = (volume.clone(), Some(owner.clone()));
+                    let request = v1::MarkVolumeRequest { session, urn, owner, take_over: *take_over };
                     async move { client.mark_volume(request).await }
                 });
                 fault::around("disks-mark", marked).await
@@ -158,8 +180,8 @@ impl DiskReconciler {
             Call::Grow { volume, vm, gib } => {
                 let grown = site.call(|mut client, session| {
                     let (machine_urn, volume_urn, size_gib) = (vm.clone(), volume.clone(), *gib);
-                    let request =
-                        v1::GrowDiskRequest { session, machine_urn, volume_urn, size_gib, ..Default::default() };
+                    let (owner, attempt) = (Some(owner.clone()), String::new());
+                    let request = v1::GrowDiskRequest { session, machine_urn, volume_urn, owner, attempt, size_gib };
                     async move { client.grow_disk(request).await }
                 });
                 fault::around("disks-grow", grown).await

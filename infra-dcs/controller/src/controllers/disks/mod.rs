@@ -100,6 +100,7 @@ impl DiskReconciler {
         let mut planned = Vec::new();
         for disk in disks {
             let plan = self.plan(pool, &records, &disk, &busy, &mut readings).await?;
+            let plan = self.delay_call(pool, &disk, &records, plan);
             busy.extend(vm_of_call(&plan));
             planned.push(Planned { disk, plan });
         }

@@ -86,23 +86,36 @@ pub const REPORTED: &[(&str, &[&str])] = &[
             "Invalid",
             "Restarting",
             "Unsupported",
+            "VMLossUnconfirmed",
             "VMNameConflict",
             "VMNotFound",
             "VMNotRunning",
             "VMStopped",
         ],
     ),
+    (
+        "CheckingOwner",
+        &[
+            "LeftToOtherManagementCluster",
+            "ManagementClusterDisputed",
+            "OtherManagementClusterChosen",
+            "TakeoverNotAllowed",
+            "VMClaimDisputed",
+            "VMOfAnother",
+        ],
+    ),
     ("Stopping", &["ForcedStop", "InUse", "VMMidTransition"]),
 ];
 
 /// Reported reasons that can end without a user. A pool is also exhausted while a rollout waits for an entry.
-const PASSING: [&str; 8] = [
+const PASSING: [&str; 9] = [
     "AddressUnknown",
     "CreateFailed",
     "IPPoolExhausted",
     "NodeNotJoined",
     "PlacementStalled",
     "Restarting",
+    "VMLossUnconfirmed",
     "VMMidTransition",
     "Conflict",
 ];

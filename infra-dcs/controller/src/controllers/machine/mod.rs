@@ -14,6 +14,7 @@ mod media;
 mod observe;
 mod permits;
 mod pool_difference;
+mod queue;
 mod settings;
 mod status;
 #[cfg(test)]
@@ -41,6 +42,8 @@ pub use act::EFFECTS;
 use decide::{Plan, Step};
 pub use decide::{duplicate_ip, protects_address};
 pub use events::{EVENTS, REPORTED};
+use permits::Standing;
+use queue::CreationQueue;
 use vm_cache::VmCache;
 pub use watches::register;
 
@@ -65,6 +68,7 @@ pub struct MachineReconciler {
     defaults: Defaults,
     vm_cache: VmCache,
     placements: CheckedPlacements,
+    queue: CreationQueue,
     pool_changes: PoolChanges,
     status_delay: StatusDelay,
 }
@@ -102,8 +106,11 @@ impl MachineContext {
         self.infra.as_ref().and_then(|infra| infra.metadata.name.as_deref()).unwrap_or_default()
     }
 
-    fn cluster_name(&self) -> Option<String> {
-        self.machine.labels().get(labels::CLUSTER_NAME).cloned()
+    /// Returns the key of the Cluster, according to the owner or, without one, the label.
+    fn cluster_key(&self) -> ObjectKey {
+        let of_owner = self.owner.as_ref().map(|owner| &owner.spec.cluster_name);
+        let name = of_owner.or_else(|| self.machine.labels().get(labels::CLUSTER_NAME));
+        self.key.with_name(name.cloned().unwrap_or_default())
     }
 
     /// Returns the condition of the persistent disks of the claimed entry, or `None` if it has no disks.
@@ -134,6 +141,7 @@ impl MachineReconciler {
             defaults,
             vm_cache: VmCache::default(),
             placements: CheckedPlacements::default(),
+            queue: CreationQueue::new(caches),
             pool_changes: pool_changes.clone(),
             status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
         }
@@ -152,14 +160,27 @@ impl MachineReconciler {
 
 impl Reconciler for MachineReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
+        let outcome = self.take_step(key).await;
+        // After a conflict, the next reconcile follows at once.
+        if outcome.as_ref().is_err_and(|error| error.category != ErrorCategory::Conflict) {
+            self.queue.leave(key, self.clock.now());
+        }
+        outcome
+    }
+}
+
+impl MachineReconciler {
+    async fn take_step(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
         let Some(machine) = self.caches.machines.get(key) else {
             self.caches.unwritten.remove(key);
+            self.queue.leave(key, self.clock.now());
             return self.release_orphaned_claim(key).await;
         };
         let cluster = self.caches.cluster_of_machine(&machine, self.caches.owner_of(&machine).as_deref());
         let is_paused = paused::is_paused(cluster.as_deref(), &machine.metadata);
         if is_paused {
             self.caches.unwritten.remove(key);
+            self.queue.leave(key, self.clock.now());
         }
         let machine = self.caches.unwritten.apply(machine);
         let record = match MachineRecord::from_machine(&machine) {
@@ -176,11 +197,15 @@ impl Reconciler for MachineReconciler {
         tracing::debug!(?step, "Decided on the next step.");
         let waits = step == Step::Wait;
         let is_deleted = step == Step::RemoveFinalizer;
-        if let Some((condition, after)) = self.act(&context, step).await? {
+        let acted = self.act(&context, step.clone()).await?;
+        let is_refused = acted.refusal.is_some();
+        if let Some(condition) = acted.refusal {
             conditions.retain(|known| known.type_ != condition.type_);
             conditions.push(condition);
-            requeue_after = Some(after);
-        } else if is_deleted || (!waits && conditions.is_empty()) {
+        }
+        requeue_after = acted.retry_after.or(requeue_after);
+        self.queue.update(&context, Standing::after(&step, &conditions), self.clock.now());
+        if !is_refused && (is_deleted || (!waits && conditions.is_empty())) {
             // The write triggers the next reconcile at once, which then reports the conditions.
             return Ok(outcome(requeue_after));
         }

@@ -9,7 +9,7 @@ use manager::{ErrorCategory, ObjectKey, ReconcileError, secrets};
 use super::{
     MachineContext, MachineReconciler, console,
     decide::{Blocked, Decision, Fact, Facts, Plan, ReadError, Reading, blocked, decide},
-    media, permits,
+    media,
     vm_cache::CachedVm,
 };
 use crate::{
@@ -45,10 +45,15 @@ impl MachineReconciler {
         ip_claims::collect_recorded(others.map(AsRef::as_ref))
     }
 
-    /// Returns whether the site has capacity to create this machine's VM now.
-    fn permit(&self, context: &MachineContext) -> bool {
-        let Some(infra) = &context.infra else { return false };
-        permits::is_granted(&context.machine, self.caches.creation_queue(infra), self.clock.now())
+    /// Returns the owner that the VM, the boot medium and the calls of a machine name.
+    pub(super) async fn owner_mark(&self, context: &MachineContext) -> Result<v1::Owner, ReconcileError> {
+        Ok(v1::Owner {
+            management_cluster: self.management.uid().await?,
+            resource: context.key.to_string(),
+            uid: context.machine.metadata.uid.clone().unwrap_or_default(),
+            cluster: context.cluster_key().to_string(),
+            rival_management_cluster: String::new(),
+        })
     }
 
     /// Decides on the next step and reads the facts from the site that the decision needs.
@@ -68,13 +73,17 @@ impl MachineReconciler {
             address_claim: context.address_claim.as_deref(),
             has_ipam: self.caches.address_claims.is_served(),
             recorded: self.recorded(context),
-            has_permit: context.record.attempt.is_some() || self.permit(context),
+            rival: self.caches.rival_of(&context.cluster_key()),
+            claimant: self.caches.other_claim_to_vm(&context.machine),
+            may_take_over: context.infra.as_deref().is_some_and(|infra| self.caches.may_take_over(infra)),
+            has_permit: None,
             now: self.clock.now(),
             stop_timeout: context.machine.spec.stop_timeout(self.defaults.stop_timeout),
             restart_request: context.owner.as_deref().and_then(|owner| self.caches.restart_request(owner)),
             vm: Reading::Unread,
             vms_of_attempt: Reading::Unread,
             vms_with_address: Reading::Unread,
+            finds_vms: Reading::Unread,
             task: Reading::Unread,
             console: Reading::Unread,
             boot_digest: Reading::Unread,
@@ -95,6 +104,16 @@ impl MachineReconciler {
                     match &cached {
                         Some(known) => facts.vm = Reading::Known(known.vm.clone()),
                         None => self.read(context, Fact::Vm, &mut facts).await?,
+                    }
+                }
+                Decision::Need(Fact::Permit) => facts.has_permit = Some(self.queue.request(context, facts.now)),
+                Decision::Need(Fact::Inventory) => {
+                    self.read(context, Fact::Inventory, &mut facts).await?;
+                    // The site may have recovered between the two answers, so ask for the VM again.
+                    if matches!(facts.finds_vms, Reading::Known(true)) {
+                        cached = None;
+                        let search = if context.machine.spec.vm_urn.is_some() { Fact::Vm } else { Fact::VmsOfAttempt };
+                        self.read(context, search, &mut facts).await?;
                     }
                 }
                 Decision::Need(fact) => self.read(context, fact, &mut facts).await?,
@@ -128,12 +147,16 @@ impl MachineReconciler {
                 let id = context.record.task.as_ref().map(|task| task.id.as_str()).unwrap_or_default();
                 facts.task = read(&site, async |site| site.task(id).await).await.into();
             }
-            Fact::Console => {
-                facts.console = read(&site, async |site| site.console(&context.vm_urn(), console::LINES_TO_READ).await)
-                    .await
-                    .into();
+            Fact::Inventory => {
+                let finds = read(&site, async |site| site.finds_any(v1::InventoryKind::Machines).await).await;
+                facts.finds_vms = finds.into();
             }
-            Fact::BootData => {}
+            Fact::Console => {
+                let (urn, owner) = (context.vm_urn(), self.owner_mark(context).await?);
+                let output = read(&site, async |site| site.console(&urn, &owner, console::LINES_TO_READ).await).await;
+                facts.console = output.into();
+            }
+            Fact::BootData | Fact::Permit => {}
         }
         Ok(())
     }

@@ -43,7 +43,7 @@ pub fn status(
     now: Timestamp,
 ) -> DCSMachineStatus {
     let before = machine.status.clone().unwrap_or_default();
-    let provisioned = machine.spec.provider_id.is_some();
+    let provisioned = machine.spec.provider_id.is_some() && !record.is_copy(machine);
     // For VMs created by other implementations of this API, the existing status may be the only source of the address.
     let record = &MachineRecord { network: ip_claims::recorded_network(machine, Some(record)), ..record.clone() };
     let network = record.network.clone();
@@ -123,7 +123,7 @@ fn conditions(
     let mut conditions = vec![paused];
     conditions.extend(reported.iter().cloned());
     let has = |conditions: &[ConditionUpdate], type_: &str| conditions.iter().any(|condition| condition.type_ == type_);
-    if record.network.is_some() && !has(&conditions, condition_types::CLAIMED) {
+    if record.network.is_some() && !record.is_copy(machine) && !has(&conditions, condition_types::CLAIMED) {
         conditions.push(ConditionUpdate::new_true(condition_types::CLAIMED, "Claimed"));
     }
     if record.media.is_some() && !has(&conditions, condition_types::MEDIA) {
@@ -148,12 +148,13 @@ fn ready(machine: &DCSMachine, conditions: &[ConditionUpdate]) -> ConditionUpdat
         let message = message.unwrap_or("the VM is being deleted");
         return ConditionUpdate::new(common::READY, false, "Deleting", message);
     }
-    // Disks that are added to a running machine do not affect its readiness.
-    let disks = if machine.spec.provider_id.is_none() { condition_types::DISKS } else { condition_types::PROVISIONED };
+    // Disks that are added to a running machine, and a dispute about its VM, do not affect its readiness.
+    let while_new = |type_| if machine.spec.provider_id.is_none() { type_ } else { condition_types::PROVISIONED };
     let blocking = [
         condition_types::CLAIMED,
         condition_types::MEDIA,
-        disks,
+        while_new(condition_types::OWNED),
+        while_new(condition_types::DISKS),
         condition_types::PROVISIONED,
         condition_types::BOOTED,
     ];

@@ -8,44 +8,33 @@ use cluster_api::{
     labels,
     v1beta2::{Cluster, Machine},
 };
-use jiff::Timestamp;
 use kube::ResourceExt;
 use manager::{Enqueuer, Manager, ObjectKey};
 
-use super::{MachineReconciler, permits, pool_difference::PoolDifference};
+use super::{MachineReconciler, pool_difference::PoolDifference};
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSRemediation, GROUP},
     caches::Caches,
+    records::management::{LEAVE_TO, TAKE_OVER_FROM},
     site::FairReconciler,
 };
 
 /// Adds the controller to the manager. Returns a handle that enqueues machines.
 pub fn register(manager: &mut Manager, caches: &Caches, reconciler: MachineReconciler, workers: usize) -> Enqueuer {
-    let (known, queue, clock) = (caches.clone(), caches.clone(), manager.clock());
+    let (known, next_in_queue) = (caches.clone(), reconciler.queue.enqueuer.clone());
     let site_of = move |key: &ObjectKey| known.site_of(&*known.machines.get(key)?);
-    FairReconciler::new("dcsmachine", reconciler, workers, site_of)
+    let controller = FairReconciler::new("dcsmachine", reconciler, workers, site_of)
         .register(manager, &caches.machines)
         .watches(&caches.owners, map_owner)
-        .watches(&caches.machines, move |old, new| map_freed_permit(&queue, old, new, clock.now()))
         .watches(&caches.pools, caches.mapping(map_pool))
         .watches(&caches.address_claims, map_address_claim)
         .watches(&caches.addresses, caches.mapping(map_address))
         .watches(&caches.infras, caches.mapping(map_infra))
         .watches(&caches.clusters, caches.mapping(map_cluster))
-        .watches(&caches.remediations, caches.mapping(map_remediation))
-        .enqueuer()
-}
-
-/// Maps a machine that left the creation queue to the next machines in the queue of its site.
-fn map_freed_permit(
-    caches: &Caches,
-    old: Option<&DCSMachine>,
-    new: Option<&DCSMachine>,
-    now: Timestamp,
-) -> Vec<ObjectKey> {
-    let Some(old) = old.filter(|old| permits::frees_permit(old, new, now)) else { return Vec::new() };
-    let Some(infra) = caches.infra_of(old) else { return Vec::new() };
-    keys(&permits::next_in_queue(caches.creation_queue(&infra), now))
+        .watches(&caches.remediations, caches.mapping(map_remediation));
+    let enqueuer = controller.enqueuer();
+    next_in_queue.set(move |key| enqueuer.enqueue(key));
+    controller.enqueuer()
 }
 
 /// Maps a Machine to its `DCSMachine`.
@@ -106,7 +95,10 @@ fn map_address(caches: &Caches, old: Option<&IPAddress>, new: Option<&IPAddress>
 
 /// Maps a `DCSCluster` to the machines of its cluster.
 fn map_infra(caches: &Caches, old: Option<&DCSCluster>, new: Option<&DCSCluster>) -> Vec<ObjectKey> {
-    let facts = |infra: &DCSCluster| (infra.status.clone(), infra.spec.clone());
+    let facts = |infra: &DCSCluster| {
+        let choices = [TAKE_OVER_FROM, LEAVE_TO].map(|name| infra.annotations().get(name).cloned());
+        (infra.status.clone(), infra.spec.clone(), choices)
+    };
     let (Some(infra), true) = (new, old.map(facts) != new.map(facts)) else { return Vec::new() };
     let Some(cluster) = infra.labels().get(labels::CLUSTER_NAME) else { return Vec::new() };
     keys(&caches.machines_of_cluster(&ObjectKey::of(infra).with_name(cluster)))

@@ -6,6 +6,7 @@
 //! Decisions are based on the state of the site; the record only identifies the objects and calls to check. The record
 //! is written before the call, so that a reconcile after a crash repeats the same call.
 
+mod ownership;
 mod plan;
 mod task;
 mod with_volume;
@@ -18,9 +19,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{
     api::pool::{PersistentDisk, PersistentDiskStatus},
+    caches::VolumeClaim,
     controllers::decision,
     records::disks::{DiskKey, DiskRecord},
 };
+pub(super) use ownership::disown;
 use plan::PlanBuilder;
 pub use plan::{Call, Plan};
 pub use task::after;
@@ -81,6 +84,7 @@ pub struct ConvertibleDisk {
 
 /// The facts on which a decision is based.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Facts<'a> {
     /// Identifies the disk in its pool.
     pub key: &'a DiskKey,
@@ -106,6 +110,14 @@ pub struct Facts<'a> {
     pub convertible_disk: Option<&'a ConvertibleDisk>,
     /// Whether the volume must be deleted.
     pub ending: bool,
+    /// Whether the entry is not claimed, and it, its pool or its cluster was deleted.
+    pub is_removed: bool,
+    /// Whether the cluster may use volumes and VMs that have no owner mark.
+    pub may_take_over: bool,
+    /// Whether another `DCSMachine` claims the VM of the machine that has claimed the entry.
+    pub is_vm_disputed: bool,
+    /// Whether the user has confirmed that the volume is lost.
+    pub is_loss_confirmed: bool,
     /// Whether the user requested an empty replacement for a lost volume.
     pub recreate: bool,
     /// Whether another disk of the same VM is being attached or detached.
@@ -114,6 +126,10 @@ pub struct Facts<'a> {
     pub listed: Reading<Arc<[v1::Volume]>>,
     /// The volume requested by [`Fact::Volume`].
     pub volume: Reading<Option<v1::Volume>>,
+    /// The claim of another pool to the volume requested by [`Fact::OtherClaim`].
+    pub other_claim: Reading<Option<VolumeClaim>>,
+    /// Whether the site finds any volume.
+    pub finds_volumes: Reading<bool>,
     /// The VM requested by [`Fact::Vm`].
     pub vm: Reading<Option<v1::Machine>>,
     /// The recorded task.
@@ -129,6 +145,10 @@ pub enum Fact {
     Volumes,
     /// The volume with this URN, including its VMs and the name of its datastore.
     Volume(String),
+    /// The claim of another pool to the volume with this URN.
+    OtherClaim(String),
+    /// Whether the site finds any volume.
+    Inventory,
     /// The VM with this URN.
     Vm(String),
     /// The recorded task.
@@ -147,6 +167,9 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
     };
     let Some(record) = recorded else { return PlanBuilder::new(None, None).build() };
     let record = with_current_machine(facts, record);
+    if let Some(decision) = ownership::check_vm(facts, &record) {
+        return decision;
+    }
     match record.volume.clone() {
         Some(urn) => with_current_mark(facts, decide_with_volume(facts, &record, &urn), urn),
         None => decide_without_volume(facts, &record),
@@ -154,24 +177,24 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
 }
 
 /// Adds a call to a plan without one, if the volume has the mark of the management cluster from which its pool was moved
-/// or restored, or does not name its cluster.
+/// or restored, does not name its cluster, or was taken over without a mark.
 fn with_current_mark(facts: &Facts<'_>, decision: Decision, urn: String) -> Decision {
     let (Decision::Plan(plan), Reading::Known(listed)) = (&decision, &facts.listed) else { return decision };
-    let owner = listed.iter().find(|volume| volume.urn == urn).and_then(|volume| volume.owner.as_ref());
+    let read = if let Reading::Known(volume) = &facts.volume { volume.as_ref() } else { None };
+    let Some(volume) = listed.iter().chain(read).find(|volume| volume.urn == urn) else { return decision };
     let (mark, management) = (facts.mark, facts.mark.management_cluster.clone());
     let is_outdated = |owner: &v1::Owner| {
         owner.resource == mark.resource && (owner.management_cluster != management || owner.cluster != mark.cluster)
     };
-    let is_open = |record: &DiskRecord| record.marked_for != management && !record.ending;
+    let needs_mark = |record: &DiskRecord| {
+        let is_open = record.marked_for != management && !record.ending;
+        is_open && volume.owner.as_ref().map_or(record.taken_over && facts.may_take_over, is_outdated)
+    };
     let is_settled = plan.call.is_none() && plan.requeue_after.is_none();
-    if !is_settled
-        || mark.cluster.is_empty()
-        || !owner.is_some_and(is_outdated)
-        || !plan.record.as_ref().is_some_and(is_open)
-    {
+    if !is_settled || mark.cluster.is_empty() || !plan.record.as_ref().is_some_and(needs_mark) {
         return decision;
     }
-    let call = Some(Call::Mark { volume: urn, management });
+    let call = Some(Call::Mark { volume: urn, management, take_over: volume.owner.is_none() });
     Decision::Plan(Plan { call, requeue_after: Some(plan::SLOW), ..plan.clone() })
 }
 

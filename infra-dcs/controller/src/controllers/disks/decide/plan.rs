@@ -8,7 +8,7 @@ use super::{Decision, Fact, Facts, Reading};
 use crate::{
     api::pool::{DiskPhase, PersistentDiskStatus},
     controllers::disks::observe::Suspension,
-    records::disks::DiskRecord,
+    records::{disks::DiskRecord, requests::CONFIRM_LOST},
 };
 
 /// Poll interval for tasks that take seconds.
@@ -36,12 +36,14 @@ pub enum Call {
         /// Bus of the disk.
         bus: String,
     },
-    /// Write the owner mark of the volume again.
+    /// Write the owner mark of the volume.
     Mark {
         /// URN of the volume.
         volume: String,
         /// UID of the management cluster.
         management: String,
+        /// Whether the volume has no mark yet.
+        take_over: bool,
     },
     /// Expand the attached volume.
     Grow {
@@ -131,6 +133,10 @@ impl PlanBuilder {
         self
     }
 
+    pub(super) fn into_plan(self) -> Plan {
+        self.0
+    }
+
     pub(super) fn build(self) -> Decision {
         Decision::Plan(self.0)
     }
@@ -169,5 +175,22 @@ pub(super) fn require_volume(facts: &Facts<'_>, urn: &str) -> Result<Option<v1::
             Err(keep_phase(facts, &record, refused))
         }
         Reading::Known(volume) => Ok(volume.clone()),
+    }
+}
+
+/// Returns a decision that waits unless the site finds other volumes, so that the absence of one can be believed.
+pub(super) fn check_inventory(facts: &Facts<'_>, record: &DiskRecord, missing: &str) -> Option<Decision> {
+    match &facts.finds_volumes {
+        _ if facts.is_loss_confirmed => None,
+        Reading::Unread => Some(Decision::Need(Fact::Inventory)),
+        Reading::Failed(refused) => Some(keep_phase(facts, record, refused)),
+        Reading::Known(true) => None,
+        Reading::Known(false) => {
+            let message = format!(
+                "the site does not find volume {missing}, nor any other; check the manager of the site. Only if the \
+                 volume is really lost, set annotation {CONFIRM_LOST} of the pool to {missing}"
+            );
+            Some(error(record, "VolumeLossUnconfirmed", message).requeue_after(POLL).build())
+        }
     }
 }

@@ -3,8 +3,8 @@
 use dcs_proto::v1::{self, PowerState};
 
 use super::{
-    Call, Decision, DesiredAttachment, Fact, Facts, Reading,
-    plan::{POLL, PlanBuilder, SOON, attached_elsewhere, error, keep_phase, plan, require_volume},
+    Call, Decision, DesiredAttachment, Fact, Facts, Reading, ownership,
+    plan::{POLL, PlanBuilder, SOON, attached_elsewhere, check_inventory, error, keep_phase, plan, require_volume},
     task::{Progress, after_failed_task, progress, wait_for_retry},
     without_volume::{decide_without_volume, report_failure},
 };
@@ -34,8 +34,16 @@ pub(super) fn decide_with_volume(facts: &Facts<'_>, record: &DiskRecord, urn: &s
             Ok(None) => return handle_lost_volume(facts, record, urn),
         },
     };
+    if let Some(decision) = ownership::check_volume(facts, record, &volume) {
+        return decision;
+    }
     // Administrators can expand and move volumes at the site.
-    let record = &DiskRecord { size: volume.size_gib, datastore: volume.datastore_urn.clone(), ..record.clone() };
+    let record = &DiskRecord {
+        disk: facts.mark.resource.clone(),
+        size: volume.size_gib,
+        datastore: volume.datastore_urn.clone(),
+        ..record.clone()
+    };
     match (&record.vm, volume.bound) {
         (_, false) => handle_detached(facts, record, &volume),
         (Some(vm), true) => handle_attached(facts, record, &volume, vm),
@@ -44,11 +52,24 @@ pub(super) fn decide_with_volume(facts: &Facts<'_>, record: &DiskRecord, urn: &s
 }
 
 fn handle_lost_volume(facts: &Facts<'_>, record: &DiskRecord, urn: &str) -> Decision {
+    let is_deleting = record.task.as_ref().is_some_and(|task| task.work == Work::Delete);
+    let has_deleted_it = match &facts.task {
+        Reading::Unread if is_deleting => return Decision::Need(Fact::Task),
+        Reading::Known(task) => is_deleting && task.state() == v1::TaskState::Done,
+        Reading::Unread | Reading::Failed(_) => false,
+    };
+    if let Some(waiting) = check_inventory(facts, record, urn).filter(|_| !has_deleted_it) {
+        return waiting;
+    }
     if record.ending || facts.ending {
         return PlanBuilder::new(None, None).build();
     }
     if facts.recreate {
-        let record = DiskRecord { cluster: record.cluster.clone(), ..DiskRecord::default() };
+        let record = DiskRecord {
+            cluster: record.cluster.clone(),
+            has_second_name: record.has_second_name,
+            ..DiskRecord::default()
+        };
         return decide_without_volume(facts, &super::with_current_machine(facts, record));
     }
     let message = format!(

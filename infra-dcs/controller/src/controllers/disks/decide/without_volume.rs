@@ -5,8 +5,8 @@ use std::time::Duration;
 use dcs_proto::v1;
 
 use super::{
-    Call, ConvertibleDisk, Decision, DesiredAttachment, Fact, Facts, LATE_CREATION, Reading,
-    plan::{POLL, PlanBuilder, SLOW, SOON, attached_elsewhere, error, plan, require_volume},
+    Call, ConvertibleDisk, Decision, DesiredAttachment, Fact, Facts, LATE_CREATION, Reading, ownership,
+    plan::{POLL, PlanBuilder, SLOW, SOON, attached_elsewhere, check_inventory, error, plan, require_volume},
     task::{Progress, after_failed_task, progress, wait_for_retry},
     with_volume::decide_with_volume,
 };
@@ -38,6 +38,9 @@ pub(super) fn decide_without_volume(facts: &Facts<'_>, record: &DiskRecord) -> D
         }
         Reading::Known(listed) => listed,
     };
+    if let Some(decision) = ownership::choose_name(facts, record, listed) {
+        return decision;
+    }
     let mut found = listed.iter().filter(|volume| volume.name == facts.name);
     match (found.next(), found.next()) {
         (None, _) => create(facts, record),
@@ -86,7 +89,9 @@ fn create(facts: &Facts<'_>, record: &DiskRecord) -> Decision {
         Ok(Progress::Over) if facts.now.duration_since(attempt.at) < LATE_CREATION => {
             plan(record, DiskPhase::Creating).requeue_after(SOON).build()
         }
-        Ok(Progress::Over) => decide_without_volume(facts, &DiskRecord { attempt: None, task: None, ..record.clone() }),
+        Ok(Progress::Over) => check_inventory(facts, record, facts.name).unwrap_or_else(|| {
+            decide_without_volume(facts, &DiskRecord { attempt: None, task: None, ..record.clone() })
+        }),
     }
 }
 
@@ -98,7 +103,11 @@ pub(super) fn report_failure(record: &DiskRecord) -> Decision {
 /// Uses an existing volume with the name of the disk if it belongs to this pool.
 fn use_existing_volume(facts: &Facts<'_>, record: &DiskRecord, listed: &v1::Volume) -> Decision {
     if let Err((reason, message)) = check_owner(facts, listed) {
-        return error(record, reason, message).build();
+        // No attempt of this pool has created the volume, so nothing of a removed disk remains.
+        return if facts.is_removed { PlanBuilder::new(None, None) } else { error(record, reason, message) }.build();
+    }
+    if let Some(decision) = ownership::check_volume(facts, record, listed) {
+        return decision;
     }
     if !listed.usable {
         return plan(record, DiskPhase::Creating).requeue_after(SOON).build();
@@ -117,6 +126,7 @@ fn use_existing_volume(facts: &Facts<'_>, record: &DiskRecord, listed: &v1::Volu
         }
     }
     let record = DiskRecord {
+        disk: facts.mark.resource.clone(),
         volume: Some(listed.urn.clone()),
         size: listed.size_gib,
         datastore: listed.datastore_urn.clone(),

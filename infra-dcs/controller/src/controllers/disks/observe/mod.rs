@@ -24,9 +24,10 @@ use crate::{
     },
     caches::Caches,
     records::{
-        disks::{DiskKey, DiskRecords},
+        disks::{DiskKey, DiskRecords, second_volume_name},
         ip_claims::{self, IpClaim},
-        machine::{DiskRequest, MachineRecord},
+        machine::{self, DiskRequest, MachineRecord},
+        management,
         requests::{self, DELETE_VOLUMES, RECREATE_VOLUMES},
     },
 };
@@ -110,10 +111,10 @@ impl Caches {
         keys.into_iter().map(|key| self.disk(pool, recorded, &holders, claims.get(&key.ip), key)).collect()
     }
 
-    /// Returns the machines that refer to a pool.
+    /// Returns the machines that refer to a pool, without copies of other machines.
     pub fn holders(&self, pool: &DCSIpHostnamePool) -> Vec<PoolMachine> {
         let machines = self.machines_of_pool(&ObjectKey::of(pool));
-        machines.into_iter().map(|machine| self.holder(machine)).collect()
+        machines.into_iter().filter(|it| !machine::is_copy(it)).map(|machine| self.holder(machine)).collect()
     }
 
     /// Returns the Clusters that use a pool, according to its machines, its claims and its cluster label.
@@ -182,10 +183,17 @@ impl Caches {
         };
         let ending = is_unclaimed && removal.ends_volume();
         let recreate = requests::pending(pool, RECREATE_VOLUMES);
+        let rival = cluster.as_ref().and_then(|cluster| self.rival_of(&ObjectKey::of(&**cluster)));
+        let dispute = |rival: String| {
+            Suspension::Failed(format!("ManagementClusterDisputed: {}", management::describe_dispute(&rival)))
+        };
         Disk {
-            name: key.volume_name(&pool_name),
+            name: match record {
+                Some(record) if record.has_second_name => second_volume_name(&key.resource(pool)),
+                _ => key.volume_name(&pool_name),
+            },
             mark: v1::Owner {
-                resource: format!("{}/{pool_name}/{key}", pool.namespace().unwrap_or_default()),
+                resource: key.resource(pool),
                 uid: pool.uid().unwrap_or_default(),
                 cluster: cluster.as_ref().map(|cluster| ObjectKey::of(&**cluster).to_string()).unwrap_or_default(),
                 ..v1::Owner::default()
@@ -201,6 +209,7 @@ impl Caches {
             recreate: recreate.contains(&key.to_string()) || volume.is_some_and(|urn| recreate.contains(urn)),
             // A spare entry has no cluster yet, which is not a failure.
             suspension: suspension(infra.as_deref(), cluster.as_deref(), holder, ending)
+                .or_else(|| rival.map(dispute))
                 .filter(|_| record.is_some() || holder.is_some()),
             holder: holder.cloned(),
             infra,

@@ -9,18 +9,22 @@ use dcs_proto::{MachineError, credentials::CredentialsError, error::Reason, v1};
 use kube::ResourceExt;
 use manager::{ErrorCategory, ReconcileError};
 
-use super::{Disk, data_disks};
+use super::{Disk, Suspension, data_disks};
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool},
     controllers::{
         decision::{MAX_READS, read},
         disks::{
             DiskReconciler,
-            decide::{Decision, Fact, Facts, Plan, Reading, decide},
+            decide::{Decision, Fact, Facts, Plan, Reading, decide, disown},
             outcome::CREDENTIALS,
         },
     },
-    records::disks::DiskRecords,
+    records::{
+        disks::DiskRecords,
+        management,
+        requests::{self, CONFIRM_LOST},
+    },
     site::{AccessError, Purpose, Site},
 };
 
@@ -33,10 +37,18 @@ pub struct Readings {
 }
 
 impl DiskReconciler {
-    /// Returns whether the site of a cluster has the VM.
+    /// Returns whether the site of a cluster has the VM, and that belongs to no other namespace. Fails if the site finds no
+    /// VM at all.
     pub async fn has_vm(&self, infra: &DCSCluster, urn: &str) -> Result<Result<bool, MachineError>, ReconcileError> {
         let site = self.site(infra, &mut Readings::default()).await?;
-        Ok(read(&site, async |site| site.find_vm(urn).await).await.map(|found| found.is_some()))
+        let find = async |site: &Site| match site.unless_doubtful(site.vm(urn).await).await {
+            // The site may have recovered between the two answers.
+            Err(error) if error.reason == Reason::NotFound => site.find_vm(urn).await,
+            answer => answer.map(Some),
+        };
+        let prefix = format!("{}/", infra.namespace().unwrap_or_default());
+        let is_own = |vm: v1::Machine| vm.owner.is_none_or(|mark| mark.resource.starts_with(&prefix));
+        Ok(read(&site, find).await.map(|found| found.is_some_and(is_own)))
     }
 
     /// Decides on the next step of a disk, and reads the facts from the site that the decision needs. `busy` contains
@@ -52,11 +64,24 @@ impl DiskReconciler {
         let record = records.get(&disk.key);
         let statuses = pool.status.iter().flat_map(|status| &status.persistent_disk_status);
         let status = { statuses }.find(|status| status.ip == disk.key.ip && status.slot == disk.key.slot);
-        let Some(infra) = disk.infra.as_deref().filter(|_| disk.suspension.is_none()) else {
+        let management_cluster = self.management.uid().await?;
+        let is_removed = disk.ending || disk.is_kept;
+        let is_paused = disk.suspension == Some(Suspension::Paused);
+        let left_to = disk.infra.as_deref().and_then(|infra| management::left_to(infra, &management_cluster));
+        match (record.filter(|_| !is_paused), left_to) {
+            (Some(record), _) if record.is_copy(&disk.mark.resource) => {
+                return Ok(disown(record, is_removed, "the record is a copy of that of another pool"));
+            }
+            (Some(record), Some(other)) => {
+                return Ok(disown(record, is_removed, &format!("the volume was left to management cluster {other}")));
+            }
+            _ => {}
+        }
+        let Some(infra) = disk.infra.as_deref().filter(|_| disk.suspension.is_none() && left_to.is_none()) else {
             return Ok(Plan::suspended(disk.suspension.as_ref(), record, status));
         };
         let name = infra.name_any();
-        let mark = v1::Owner { management_cluster: self.management.uid().await?, ..disk.mark.clone() };
+        let mark = v1::Owner { management_cluster, ..disk.mark.clone() };
         let vms = record.and_then(|record| record.vm.as_ref()).into_iter().chain(disk.attachment.vm());
         let mut facts = Facts {
             key: &disk.key,
@@ -72,10 +97,17 @@ impl DiskReconciler {
             data_disks: disk.holder.as_ref().map_or(0, |holder| data_disks(&holder.machine.spec)),
             convertible_disk: disk.convertible_disk.as_ref(),
             ending: disk.ending,
+            is_removed,
+            may_take_over: self.caches.may_take_over(infra),
+            is_vm_disputed: disk.holder.as_ref().is_some_and(|it| self.caches.other_claim_to_vm(&it.machine).is_some()),
+            is_loss_confirmed: requests::items(pool, CONFIRM_LOST)
+                .contains(record.and_then(|record| record.volume.as_ref()).unwrap_or(&disk.name)),
             recreate: disk.recreate,
             busy: { vms }.any(|vm| busy.contains(vm)),
             listed: readings.listed.get(&name).map_or(Reading::Unread, |listed| listed.clone().into()),
             volume: Reading::Unread,
+            other_claim: Reading::Unread,
+            finds_volumes: Reading::Unread,
             vm: Reading::Unread,
             task: Reading::Unread,
             now: self.clock.now(),
@@ -111,6 +143,15 @@ impl DiskReconciler {
                 let query = v1::FindVolumesRequest { urn, ..v1::FindVolumesRequest::default() };
                 let found = read(&site, async |site| site.find_volumes(query).await).await;
                 facts.volume = found.map(|found| found.into_iter().next()).into();
+            }
+            Fact::OtherClaim(urn) => facts.other_claim = Reading::Known(self.caches.other_claim_to_volume(pool, &urn)),
+            Fact::Inventory => {
+                let finds = read(&site, async |site| site.finds_any(v1::InventoryKind::Volumes).await).await;
+                // The site may have recovered between the two answers, so ask for the volume again.
+                if matches!(finds, Ok(true)) {
+                    (facts.listed, facts.volume) = (Reading::Unread, Reading::Unread);
+                }
+                facts.finds_volumes = finds.into();
             }
             Fact::Vm(urn) => {
                 if !readings.vms.contains_key(&urn) {

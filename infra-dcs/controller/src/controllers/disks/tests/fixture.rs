@@ -21,6 +21,7 @@ use crate::{
 
 /// A disk with its record, its user and its site.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Fixture {
     pub(super) site: Model,
     pub(super) record: Option<DiskRecord>,
@@ -32,6 +33,10 @@ pub(super) struct Fixture {
     pub(super) is_deleting: bool,
     pub(super) recreate: bool,
     pub(super) unreachable: bool,
+    pub(super) finds_volumes: bool,
+    pub(super) is_loss_confirmed: bool,
+    pub(super) may_take_over: bool,
+    pub(super) other_claim: Option<crate::caches::VolumeClaim>,
     pub(super) now: Timestamp,
 }
 
@@ -59,6 +64,10 @@ impl Fixture {
             is_deleting: false,
             recreate: false,
             unreachable: false,
+            finds_volumes: true,
+            is_loss_confirmed: false,
+            may_take_over: true,
+            other_claim: None,
             now: Timestamp::from_second(1_800_000_000).unwrap(),
         }
     }
@@ -117,6 +126,12 @@ impl Fixture {
                 data_disks: self.data_disks,
                 convertible_disk: self.convertible_disk.as_ref(),
                 ending: self.is_deleting && self.attachment == DesiredAttachment::Unclaimed,
+                is_removed: self.is_deleting && self.attachment == DesiredAttachment::Unclaimed,
+                may_take_over: self.may_take_over,
+                is_vm_disputed: false,
+                is_loss_confirmed: self.is_loss_confirmed,
+                other_claim: Reading::Known(self.other_claim),
+                finds_volumes: Reading::Known(self.finds_volumes),
                 recreate: self.recreate,
                 busy: false,
                 listed: listed.clone(),
@@ -131,6 +146,7 @@ impl Fixture {
                     (listed, volume) = (Reading::Failed(refused()), Reading::Failed(refused()));
                     (vm, task) = (Reading::Failed(refused()), Reading::Failed(refused()));
                 }
+                Decision::Need(Fact::OtherClaim(_) | Fact::Inventory) => panic!("these are known"),
                 Decision::Need(Fact::Volumes) => listed = Reading::Known(Arc::clone(&prefixed)),
                 Decision::Need(Fact::Volume(urn)) => {
                     volume = Reading::Known(self.site.volumes.iter().find(|volume| volume.urn == urn).cloned());

@@ -3,6 +3,7 @@
 
 mod fixture;
 mod invariant;
+mod ownership;
 mod phases;
 mod replacement;
 mod site;

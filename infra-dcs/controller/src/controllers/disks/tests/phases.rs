@@ -118,9 +118,9 @@ fn detach_call() -> Call {
         fixture.site.add_volume("urn:a", NAME);
         fixture.site.add_volume("urn:b", NAME);
     }), "DuplicateVolume: volumes urn:a and urn:b have the same name")]
-#[case::owned_by_other_namespace(Fixture::new().but(|fixture| {
-        fixture.site.add_volume("urn:a", NAME).owner = Some(v1::Owner { resource: "other/pool/10.0.0.7/0".into(), ..mark() });
-    }), "VolumeOfAnother: volume urn:a has the name pool-48fbf301, but belongs to other/pool")]
+#[case::owned_by_other_pool(Fixture::new().but(|fixture| {
+        fixture.site.add_volume("urn:a", NAME).owner = Some(v1::Owner { resource: "ns/other/10.0.0.7/0".into(), ..mark() });
+    }), "VolumeOfAnother: volume urn:a has the name pool-48fbf301, but belongs to ns/other")]
 #[case::owned_by_other_management_cluster(Fixture::new().but(|fixture| {
         fixture.site.add_volume("urn:a", NAME).owner = Some(v1::Owner { management_cluster: "mc2".into(), ..mark() });
     }), "VolumeOfAnother")]

@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use dcs_proto::{error::Reason, v1};
+use dcs_proto::{
+    error::{FOREIGN_MEDIUM, Reason},
+    v1,
+};
+use kube::ResourceExt;
 use manager::{ErrorCategory, ReconcileError, fault};
 use serde_json::json;
 
@@ -13,7 +17,10 @@ use crate::{
         disks::readiness,
         machine::{MachineContext, MachineReconciler, decide::blocked_by_error, media, volumes},
     },
-    records::machine::{MachineRecord, Media, Work},
+    records::{
+        machine::{MachineRecord, Media, Work},
+        requests::CONFIRM_LOST,
+    },
     site::Site,
 };
 
@@ -96,8 +103,11 @@ impl MachineReconciler {
             let request = v1::DeleteBootMediaRequest { session, path, datastore_urn, owner: Some(owner.clone()) };
             async move { client.delete_boot_media(request).await }
         });
-        match fault::around("machine-delete-media", call).await {
-            Err(error) if error.reason != Reason::NotFound => {
+        let answer = fault::around("machine-delete-media", call).await;
+        let is_confirmed = context.machine.annotations().contains_key(CONFIRM_LOST);
+        match if is_confirmed { answer } else { site.unless_doubtful(answer).await } {
+            // The record of a copy names the medium of another machine.
+            Err(error) if error.reason != Reason::NotFound && !error.is_about(FOREIGN_MEDIUM) => {
                 Ok(Some(blocked_by_error(condition_types::DETACHED, "deleting the boot medium", &error)))
             }
             answer => {
@@ -109,8 +119,8 @@ impl MachineReconciler {
                         .await;
                 }
                 self.record("machine-record-media-deleted", context, |record| {
-                    // Keep the creation task: the next attempt reports why this one failed.
-                    record.task = record.task.take().filter(|task| task.work == Work::Create);
+                    // The next attempt reports why a creation failed, and a deletion proves that the VM is gone.
+                    record.task = record.task.take().filter(|task| matches!(task.work, Work::Create | Work::Delete));
                     record.uploading = false;
                     record.media = Some(media::removed(media.clone(), now));
                 })

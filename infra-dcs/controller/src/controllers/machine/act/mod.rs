@@ -11,10 +11,9 @@ mod vm;
 use std::time::Duration;
 
 use cluster_api::{conditions::ConditionUpdate, paused};
-use dcs_proto::v1;
 use jiff::Timestamp;
 use kube::ResourceExt;
-use manager::{ErrorCategory, ObjectKey, ReconcileError, fault};
+use manager::{ErrorCategory, ReconcileError, fault};
 use serde_json::{Value, json};
 
 pub(super) use self::limits::CheckedPlacements;
@@ -101,9 +100,32 @@ pub const EFFECTS: &[&str] = &[
 /// Result of a step: a condition if the step could not be carried out.
 type StepResult = Result<Option<Blocked>, ReconcileError>;
 
+/// What has kept a step from being carried out, if anything.
+pub(super) struct Acted {
+    /// Reports that the site has refused the call, now or at its last attempt.
+    pub(super) refusal: Option<ConditionUpdate>,
+    /// Delay before the next attempt.
+    pub(super) retry_after: Option<Duration>,
+}
+
 impl MachineReconciler {
-    /// Carries out one step. Refusals of the site are returned as conditions, failures of the API server as errors.
-    pub(super) async fn act(&self, context: &MachineContext, step: Step) -> StepResult {
+    /// Carries out one step, unless its call must wait. Refusals of the site are returned as conditions, failures of the
+    /// API server as errors.
+    pub(super) async fn act(&self, context: &MachineContext, step: Step) -> Result<Acted, ReconcileError> {
+        let (calls, call) = (&self.caches.recent_calls, describe_call(context, &step));
+        if let Some(delayed) = call.as_ref().and_then(|call| calls.delay(&context.key, call, self.clock.now())) {
+            return Ok(Acted { refusal: delayed.refusal, retry_after: Some(delayed.delay) });
+        }
+        let result = self.carry_out(context, step).await;
+        if let Some(call) = call {
+            let refusal = result.as_ref().ok().and_then(|blocked| Some(blocked.as_ref()?.0.clone()));
+            calls.insert(&context.key, &call, refusal, self.clock.now());
+        }
+        let (refusal, retry_after) = result?.unzip();
+        Ok(Acted { refusal, retry_after })
+    }
+
+    async fn carry_out(&self, context: &MachineContext, step: Step) -> StepResult {
         if let Some((effect, record)) = changed_record(&context.record, &step, self.clock.now()) {
             if matches!(step, Step::RecordEntry(_)) && context.pool.is_some() && context.record.attempt.is_none() {
                 return self.record_later(effect, context, &record).await;
@@ -145,7 +167,9 @@ impl MachineReconciler {
                 self.warn_of_doubts(context).await;
                 let attempt = Some(Attempt::first(self.new_id()?, self.clock.now()));
                 // The next step chooses the datastores for this attempt, and writes both.
-                let record = MachineRecord { attempt, placement: None, ..context.record.clone() };
+                let mut record = MachineRecord { attempt, placement: None, ..context.record.clone() };
+                // The VM is created with the mark of this management cluster.
+                record.hold(&context.machine, None);
                 self.record_later("machine-begin-attempt", context, &record).await
             }
             Step::NextAttempt(attempt) => self.next_attempt(context, attempt).await,
@@ -162,7 +186,7 @@ impl MachineReconciler {
             Step::ResolvePlacement => self.resolve(context, &site).await,
             Step::UploadMedia(vm) => self.upload_media(context, &site, &vm).await,
             Step::CreateVm => self.create(context, &site).await,
-            Step::Mark => self.mark(context, &site).await,
+            Step::Mark(mark) => self.mark(context, &site, mark).await,
             Step::DeleteMedia => self.delete_media(context, &site).await,
             step => self.call_vm(context, &site, &step).await,
         }
@@ -336,6 +360,8 @@ impl MachineReconciler {
         record: &MachineRecord,
         spec: Value,
     ) -> Result<DCSMachine, ReconcileError> {
+        let object = record.object.clone().or_else(|| Some(context.key.to_string()));
+        let record = MachineRecord { object, ..record.clone() };
         let annotations = json!({crate::records::machine::ANNOTATION: record.to_annotation()});
         let mut patch = json!({"metadata": {"annotations": annotations}});
         if spec.as_object().is_some_and(|fields| !fields.is_empty()) {
@@ -352,18 +378,29 @@ impl MachineReconciler {
         self.random.fill_bytes(&mut bytes).map_err(|error| ReconcileError::transient(error.to_string()))?;
         Ok(uuid::Builder::from_random_bytes(bytes).into_uuid().to_string())
     }
+}
 
-    async fn owner_mark(&self, context: &MachineContext) -> Result<v1::Owner, ReconcileError> {
-        let cluster =
-            context.owner.as_ref().map(|owner| owner.spec.cluster_name.clone()).or_else(|| context.cluster_name());
-        Ok(v1::Owner {
-            rival_management_cluster: String::new(),
-            management_cluster: self.management.uid().await?,
-            resource: context.key.to_string(),
-            uid: context.machine.metadata.uid.clone().unwrap_or_default(),
-            cluster: ObjectKey::new(context.key.namespace.clone(), cluster.unwrap_or_default()).to_string(),
-        })
-    }
+/// Describes the call with which a step changes something at the site, so that its repetitions can be recognized.
+fn describe_call(context: &MachineContext, step: &Step) -> Option<String> {
+    let call = match step {
+        Step::UploadMedia(_) => "UploadMedia".to_owned(),
+        Step::DetachVolume(disk) => format!("DetachVolume({})", disk.volume_urn),
+        Step::CreateVm
+        | Step::DeleteDuplicate(_)
+        | Step::MoveToFolder(_)
+        | Step::GrowDisk(_)
+        | Step::AttachMedia
+        | Step::PowerOn
+        | Step::Reset
+        | Step::Mark(_)
+        | Step::DetachMedia
+        | Step::DeleteMedia
+        | Step::PowerOff
+        | Step::ForcePowerOff
+        | Step::DeleteVm(_) => format!("{step:?}"),
+        _ => return None,
+    };
+    Some(format!("{call} of {}", context.vm_urn()))
 }
 
 /// Returns the record after a step that changes nothing else, and the name of the effect.
@@ -380,6 +417,7 @@ pub(super) fn changed_record(
             ("machine-record-entry", MachineRecord { network: Some((**network).clone()), placement, ..record })
         }
         Step::RestoreRecord(restored) => ("machine-record-entry", (**restored).clone()),
+        Step::RecordMark(marked) => ("machine-record-marked", (**marked).clone()),
         Step::ForgetEntry => ("machine-forget-entry", MachineRecord { network: None, placement: None, ..record }),
         Step::RecordMissing(missing) => {
             ("machine-record-missing", MachineRecord { missing_since: missing.then_some(now), ..record })

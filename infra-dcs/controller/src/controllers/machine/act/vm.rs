@@ -16,7 +16,7 @@ use crate::{
         disks::readiness,
         machine::{
             MachineContext, MachineReconciler,
-            decide::{Step, blocked, blocked_by_error},
+            decide::{Mark, Step, blocked, blocked_by_error},
             events,
         },
     },
@@ -130,22 +130,29 @@ impl MachineReconciler {
         fault::around("machine-next-attempt", self.patch(context, &record, json!({"vmUrn": null}))).await
     }
 
-    /// Writes the owner mark of the VM again. A site that refuses it is not asked a second time.
-    pub(super) async fn mark(&self, context: &MachineContext, site: &Site) -> StepResult {
+    /// Writes the owner mark of the VM. A site that refuses it for good is not asked a second time.
+    pub(super) async fn mark(&self, context: &MachineContext, site: &Site, mark: Mark) -> StepResult {
         self.vm_cache.remove(&context.key);
-        let owner = self.owner_mark(context).await?;
+        let take_over = mark == Mark::TakeOver;
+        let rival = if let Mark::Contest(rival) = mark { Some(rival) } else { None };
+        let rival_management_cluster = rival.clone().unwrap_or_default();
+        let owner = v1::Owner { rival_management_cluster, ..self.owner_mark(context).await? };
         let call = site.call(|mut client, session| {
             let request =
-                v1::MarkMachineRequest { session, urn: context.vm_urn(), owner: Some(owner.clone()), take_over: false };
+                v1::MarkMachineRequest { session, urn: context.vm_urn(), owner: Some(owner.clone()), take_over };
             async move { client.mark_machine(request).await }
         });
         if let Err(error) = fault::around("machine-mark", call).await {
-            tracing::warn!(%error, "Could not record the management cluster in the description of the VM.");
-            if !matches!(error.reason, Reason::Invalid | Reason::Unsupported) {
+            tracing::warn!(%error, "Could not write the owner mark into the description of the VM.");
+            if rival.is_some() || !matches!(error.reason, Reason::Invalid | Reason::Unsupported) {
                 return Ok(None);
             }
         }
-        self.record("machine-record-marked", context, |record| record.marked_for = Some(owner.management_cluster)).await
+        let note = |record: &mut MachineRecord| match &rival {
+            Some(rival) => record.hold(&context.machine, Some(rival)),
+            None => record.marked_for.clone_from(&context.machine.metadata.uid),
+        };
+        self.record("machine-record-marked", context, note).await
     }
 
     /// Carries out the steps that consist of one call on the VM, which starts a task.

@@ -23,6 +23,11 @@ pub(super) fn false_condition(type_: &str, reason: &str, message: impl Into<Stri
     ConditionUpdate::new(type_, false, reason, message)
 }
 
+/// Returns the condition of a machine whose VM has been started.
+pub(super) fn provisioned() -> ConditionUpdate {
+    ConditionUpdate::new_true(condition_types::PROVISIONED, "Provisioned")
+}
+
 /// Returns the condition of a machine whose IP address the pool assigns to another machine.
 pub fn duplicate_ip(ip: &str, holder: &str) -> ConditionUpdate {
     false_condition(

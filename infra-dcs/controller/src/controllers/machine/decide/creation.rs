@@ -11,7 +11,7 @@ use jiff::SignedDuration;
 use super::{
     Decision, Fact, Facts, Growth, MAX_CREATIONS, ReadError, Reading, Step,
     conditions::false_condition,
-    disks, network,
+    disks, network, ownership,
     plan::{MISSING, POLL, SOON, plan, plan_with_condition, require, time_until, wait},
     task::{Progress, progress},
 };
@@ -66,7 +66,7 @@ pub(super) fn create(facts: &Facts<'_>) -> Decision {
     }
     if facts.machine.spec.vm_urn.is_none() {
         // Earlier releases upload the boot medium before the clone. Complete such an upload, so that its file is known.
-        return if record.uploading { plan(Step::UploadMedia(Box::default())) } else { find_or_create(facts) };
+        return if record.uploading { plan(Step::UploadMedia(Box::default())) } else { find_or_create(facts, attempt) };
     }
     provision(facts, attempt)
 }
@@ -77,26 +77,34 @@ fn start_attempt(facts: &Facts<'_>) -> Decision {
     if facts.record.placement.is_none() {
         return plan(Step::ResolvePlacement);
     }
-    if let Some(waiting) = network::check_holders(facts) {
-        return waiting;
-    }
-    if facts.has_permit {
-        return plan(Step::BeginAttempt);
+    network::check_holders(facts).unwrap_or_else(|| with_permit(facts, Step::BeginAttempt))
+}
+
+/// Takes a step that needs a permit. Call it last, because only a machine that can proceed may be queued.
+fn with_permit(facts: &Facts<'_>, step: Step) -> Decision {
+    let Some(has_permit) = facts.has_permit else { return Decision::Need(Fact::Permit) };
+    if has_permit {
+        return plan(step);
     }
     let message = format!("the site is already creating {MAX_CREATIONS} VMs; this machine is queued");
     wait(false_condition(condition_types::PROVISIONED, "WaitingForDeployPermit", message), Some(QUEUE))
 }
 
-fn find_or_create(facts: &Facts<'_>) -> Decision {
+fn find_or_create(facts: &Facts<'_>, attempt: &Attempt) -> Decision {
     let found = match require(&facts.vms_of_attempt, Fact::VmsOfAttempt, "searching for the VM") {
         Ok(found) => found,
         Err(decision) => return decision,
     };
-    match found.as_slice() {
+    if found.iter().all(|vm| ownership::is_foreign(facts, vm)) && !found.is_empty() {
+        let failure = "the VM of another DCSMachine has the UUID of this attempt".to_owned();
+        return plan(Step::NextAttempt(attempt.retry(None, failure, facts.now)));
+    }
+    let own: Vec<_> = found.iter().filter(|vm| !ownership::is_foreign(facts, vm)).cloned().collect();
+    match own.as_slice() {
         [] => network::follow_entry(facts)
             .or_else(|| network::check_holders(facts))
             .or_else(|| network::check_site(facts))
-            .unwrap_or_else(|| plan(Step::CreateVm)),
+            .unwrap_or_else(|| with_permit(facts, Step::CreateVm)),
         [one] => plan(Step::AdoptVm(one.urn.clone())),
         several => duplicates(several),
     }

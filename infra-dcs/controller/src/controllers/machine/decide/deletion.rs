@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{
     Decision, Fact, Facts, Plan, Step, address_claim,
     conditions::{false_condition, refused_login},
-    disks,
+    disks, ownership,
     plan::{MISSING, POLL, plan, require, time_until, wait},
     restoration,
     stopping::{is_paused, previous_failure, stop_hangs, stop_vm, wake_vm},
@@ -69,7 +69,7 @@ pub(super) fn delete(facts: &Facts<'_>) -> Decision {
             Ok(found) => found,
             Err(decision) => return decision,
         };
-        return match found.first() {
+        return match found.iter().find(|vm| !ownership::is_foreign(facts, vm)) {
             Some(vm) => plan(Step::AdoptVm(vm.urn.clone())),
             // A call whose response was lost may still create the VM or its boot medium. No such call starts after the
             // deletion is observed, so it is enough to wait once.
@@ -125,9 +125,6 @@ fn stop_and_delete(facts: &Facts<'_>) -> Decision {
         Ok(None) => return find_other_vm(facts).unwrap_or_else(|| delete_media_and_release(facts)),
         Err(decision) => return decision,
     };
-    if let Some(waiting) = restoration::check_identity(facts, vm) {
-        return waiting;
-    }
     match vm.state() {
         PowerState::Running => stop_vm(facts, vm, failure.as_deref()),
         PowerState::Transition if stop_hangs(facts) || is_paused(vm) => stop_vm(facts, vm, failure.as_deref()),
@@ -155,7 +152,9 @@ fn stop_and_delete(facts: &Facts<'_>) -> Decision {
 fn find_other_vm(facts: &Facts<'_>) -> Option<Decision> {
     facts.record.media.as_ref().map_or(has_media_datastore(facts), |media| !media.deleted).then_some(())?;
     match require(&facts.vms_of_attempt, Fact::VmsOfAttempt, "searching for other VMs of the machine") {
-        Ok(found) => found.first().map(|vm| plan(Step::AdoptVm(vm.urn.clone()))),
+        Ok(found) => {
+            found.iter().find(|vm| !ownership::is_foreign(facts, vm)).map(|vm| plan(Step::AdoptVm(vm.urn.clone())))
+        }
         Err(decision) => Some(decision),
     }
 }

@@ -3,12 +3,14 @@
 //! A decision is a pure function of [`Facts`]. It returns one [`Step`] with the conditions to report, or names the fact
 //! that must be read from the site first.
 
+mod absence;
 mod address_claim;
 pub mod conditions;
 mod creation;
 mod deletion;
 mod disks;
 mod network;
+mod ownership;
 mod plan;
 mod restart;
 mod restoration;
@@ -29,12 +31,13 @@ use jiff::Timestamp;
 pub use address_claim::{has_finalizer as protects_address, metadata as claim_metadata};
 pub use conditions::{Blocked, blocked, blocked_by_error, duplicate_ip};
 use conditions::{false_condition, refused_login};
-pub use plan::{Growth, Plan, Step};
+pub use plan::{Growth, Mark, Plan, Step};
 use plan::{MISSING, plan, wait};
 
 use super::addresses::Conflict;
 use crate::{
     api::{DCSCluster, DCSIpHostnamePool, DCSMachine, MACHINE_FINALIZER, condition_types},
+    caches::Claimant,
     controllers::decision,
     records::{ip_claims::RecordedAddresses, machine::MachineRecord, restart::RestartRequest},
 };
@@ -86,8 +89,14 @@ pub struct Facts<'a> {
     pub conflict: Option<Conflict>,
     /// UID of the management cluster.
     pub management_cluster: &'a str,
-    /// Whether the site has capacity to create the VM now.
-    pub has_permit: bool,
+    /// UID of another management cluster that holds a VM of the same cluster.
+    pub rival: Option<String>,
+    /// Another `DCSMachine` with the same VM.
+    pub claimant: Option<Claimant>,
+    /// Whether the cluster may use VMs that have no owner mark.
+    pub may_take_over: bool,
+    /// Whether the machine may create its VM now; `None` until it asks for a permit.
+    pub has_permit: Option<bool>,
     /// Current time.
     pub now: Timestamp,
     /// Time that a guest has to shut down before its VM is powered off.
@@ -100,6 +109,8 @@ pub struct Facts<'a> {
     pub vms_of_attempt: Reading<Vec<v1::Machine>>,
     /// VMs that use the machine's IP address. They are read before the machine's own VM is created.
     pub vms_with_address: Reading<Vec<v1::Machine>>,
+    /// Whether the site finds any VM or VM template.
+    pub finds_vms: Reading<bool>,
     /// The recorded task.
     pub task: Reading<v1::Task>,
     /// Last lines of the VM console output.
@@ -119,6 +130,10 @@ pub enum Fact {
     VmsOfAttempt,
     /// VMs that use the machine's IP address.
     VmsWithAddress,
+    /// Whether the site finds any VM or VM template.
+    Inventory,
+    /// A permit to create the VM, or a place in the queue for one.
+    Permit,
     /// The recorded task.
     Task,
     /// VM console output.
@@ -132,13 +147,23 @@ impl Facts<'_> {
         self.machine.metadata.name.as_deref().unwrap_or_default()
     }
 
+    /// Returns whether the VM has been started for a machine that is not being deleted.
+    fn is_provisioned(&self) -> bool {
+        self.machine.spec.provider_id.is_some() && self.machine.metadata.deletion_timestamp.is_none()
+    }
+
     fn infra_name(&self) -> &str {
         self.infra.and_then(|infra| infra.metadata.name.as_deref()).unwrap_or_default()
     }
 }
 
-/// Decides on the next step of a machine.
+/// Decides on the next step of a machine. Whatever was read about its VM is checked before any step can rest on it.
 pub fn decide(facts: &Facts<'_>) -> Decision {
+    let obstacle = ownership::check(facts).or_else(|| absence::check(facts));
+    obstacle.unwrap_or_else(|| ownership::with_current_mark(facts, next_step(facts)))
+}
+
+fn next_step(facts: &Facts<'_>) -> Decision {
     if facts.machine.metadata.deletion_timestamp.is_some() {
         return deletion::delete(facts);
     }

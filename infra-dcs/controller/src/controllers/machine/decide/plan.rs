@@ -21,6 +21,8 @@ pub(super) const SOON: Duration = Duration::from_secs(2);
 pub(super) const POLL: Duration = Duration::from_secs(10);
 /// Interval at which missing objects are checked again.
 pub(super) const MISSING: Duration = Duration::from_secs(20);
+/// Interval at which a running VM is checked while something is wrong with it.
+pub(super) const WATCH: Duration = Duration::from_secs(60);
 
 /// The next step of a machine.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,8 +77,10 @@ pub enum Step {
     SetProviderId,
     /// Restart the VM, whose guest has missed its boot medium.
     Reset,
-    /// Write the owner mark of the VM again.
-    Mark,
+    /// Write the owner mark of the VM.
+    Mark(Mark),
+    /// Record what the owner mark of the VM shows.
+    RecordMark(Box<MachineRecord>),
     /// Record whether the VM is missing at the site.
     RecordMissing(bool),
     /// Detach the boot medium.
@@ -107,6 +111,17 @@ pub enum Step {
     RetainEntry,
     /// Remove the finalizer.
     RemoveFinalizer,
+}
+
+/// Purpose of an owner mark that is written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mark {
+    /// The VM has no mark yet.
+    TakeOver,
+    /// The mark names only this management cluster: after a move, a restore or the choice of a person.
+    Own,
+    /// The mark also names the management cluster with this UID, which has taken the VM.
+    Contest(String),
 }
 
 /// Expansion of a disk that is too small.

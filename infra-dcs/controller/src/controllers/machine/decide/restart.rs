@@ -11,7 +11,6 @@ use super::{
     Decision, Facts, Plan, Step,
     conditions::false_condition,
     plan::{POLL, SOON, plan, time_until},
-    restoration::check_identity,
     stopping::{is_paused, previous_failure, stop_hangs, stop_vm, wake_vm},
 };
 use crate::{api::condition_types, records::machine::Work};
@@ -37,9 +36,6 @@ pub(super) fn restart(facts: &Facts<'_>, vm: &v1::Machine, failure: Option<&str>
     if !is_active(facts) {
         let last = facts.record.restart.map(|restart| restart.requested_at);
         return facts.restart_request.filter(|request| last != Some(request.at)).map(Step::BeginRestart).map(plan);
-    }
-    if let Some(waiting) = check_identity(facts, vm) {
-        return Some(waiting);
     }
     let is_stopping = facts.record.stop.is_some();
     Some(match vm.state() {

@@ -36,10 +36,7 @@ pub(super) fn restore_record(facts: &Facts<'_>) -> Option<Decision> {
         }
         match &facts.vm {
             Reading::Unread => return Some(Decision::Need(Fact::Vm)),
-            Reading::Known(Some(vm)) => match check_identity(facts, vm) {
-                Some(waiting) => return Some(waiting),
-                None => with_vm(facts, vm),
-            },
+            Reading::Known(Some(vm)) => with_vm(facts, vm),
             Reading::Known(None) | Reading::Failed(_) => return None,
         }
     };
@@ -56,20 +53,15 @@ pub(super) fn check_before_release(facts: &Facts<'_>) -> Decision {
         return wait(condition, Some(MISSING));
     }
     match require(&facts.vm, Fact::Vm, "reading the VM") {
-        Ok(Some(vm)) => {
-            check_identity(facts, vm).unwrap_or_else(|| plan(Step::RestoreRecord(Box::new(with_vm(facts, vm)))))
-        }
+        Ok(Some(vm)) => plan(Step::RestoreRecord(Box::new(with_vm(facts, vm)))),
         Ok(None) => deletion::release(facts),
         Err(decision) => decision,
     }
 }
 
-/// Blocks all changes of a VM that may not be that of the machine.
-///
-/// The adapter checks the owner mark of a VM before each change. VMs that another implementation of this API created
-/// have none. They must have the recorded UUID, or the name or address of the machine.
+/// Blocks all changes of a VM without an owner mark that may not be that of the machine. It must have the recorded UUID, or
+/// the name or address of the machine.
 pub(super) fn check_identity(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Decision> {
-    let is_marked = vm.owner.is_some() || !vm.attempt.is_empty();
     let is_recorded = !vm.uuid.is_empty() && facts.record.attempt.as_ref().is_some_and(|attempt| attempt.id == vm.uuid);
     let network = known_network(facts, vm);
     let name = network.as_ref().and_then(|network| network.machine_name.as_deref());
@@ -80,7 +72,7 @@ pub(super) fn check_identity(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Deci
         .and_then(|pool| ip_claims::from_pool(pool).remove(ip))
         .is_some_and(|claim| facts.machine.metadata.name.as_ref() != Some(&claim.machine));
     let has_address = vm.nics.iter().any(|nic| nic.addresses.iter().any(|address| address == ip));
-    if is_marked || is_recorded || (!is_of_another && (vm.name == name || has_address)) {
+    if is_recorded || (!is_of_another && (vm.name == name || has_address)) {
         return None;
     }
     let message = format!(

@@ -5,13 +5,12 @@ use std::time::Duration;
 use cluster_api::{conditions::ConditionUpdate, v1beta2::Machine};
 use dcs_proto::v1::{self, PowerState};
 use jiff::{SignedDuration, Timestamp};
-use manager::ObjectKey;
 
 use super::{
-    Decision, Fact, Facts, Plan, ReadError, Reading, Step, address_claim,
-    conditions::{duplicate_ip, false_condition, refused_login},
+    Decision, Fact, Facts, Plan, ReadError, Reading, Step, absence, address_claim,
+    conditions::{self, duplicate_ip, false_condition, refused_login},
     network,
-    plan::{MISSING, POLL, time_until},
+    plan::{MISSING, POLL, WATCH, time_until},
     restart,
     stopping::stop_hangs,
     task::{Progress, progress},
@@ -25,12 +24,8 @@ use crate::{
     records::{ip_claims, machine::Work},
 };
 
-/// Interval at which a running VM is checked.
-const WATCH: Duration = Duration::from_secs(60);
 /// The site's word for the state of a VM that runs while it moves to another host, for example because of a DRS rule.
 const MIGRATING: &str = "migrating";
-/// Time for which a VM must be missing before it is reported as deleted. A single read may hit a site that is starting.
-const GONE: SignedDuration = SignedDuration::from_secs(30);
 /// Interval between two attempts to detach a medium that remains attached.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(30);
 /// Time after the start at which the console of a VM without a node is first read.
@@ -73,9 +68,7 @@ impl ProvisionedPlan {
 pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision {
     let provisioned = |failure: Option<&str>| {
         let condition = restart::condition(facts, failure);
-        let condition =
-            condition.unwrap_or_else(|| ConditionUpdate::new_true(condition_types::PROVISIONED, "Provisioned"));
-        ProvisionedPlan { conditions: vec![condition] }
+        ProvisionedPlan { conditions: vec![condition.unwrap_or_else(conditions::provisioned)] }
     };
     if facts.infra.is_some_and(|infra| refused_login(infra).is_some()) {
         return provisioned(None).wait(Some(MISSING));
@@ -99,9 +92,6 @@ pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision
     };
     if vm.state_text == MIGRATING {
         return provisioned.wait(Some(MISSING));
-    }
-    if has_outdated_mark(facts, vm) {
-        return provisioned.then(Step::Mark, Some(MISSING));
     }
     if let Some(decision) = restart::restart(facts, vm, failure.as_deref()) {
         return provisioned.around(decision);
@@ -166,21 +156,13 @@ pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision
     }
 }
 
-/// Returns whether the VM has the mark of the management cluster from which the machine was moved or restored.
-fn has_outdated_mark(facts: &Facts<'_>, vm: &v1::Machine) -> bool {
-    let resource = ObjectKey::of(facts.machine).to_string();
-    let is_outdated =
-        |owner: &v1::Owner| owner.resource == resource && owner.management_cluster != facts.management_cluster;
-    vm.owner.as_ref().is_some_and(is_outdated) && facts.record.marked_for.as_deref() != Some(facts.management_cluster)
-}
-
 /// Reports a VM that is missing at the site. It is not created again for the same Machine, because its node has an
 /// identity in the cluster.
 fn report_missing_vm(facts: &Facts<'_>, mut provisioned: ProvisionedPlan) -> Decision {
     let Some(since) = facts.record.missing_since else {
         return provisioned.then(Step::RecordMissing(true), Some(Duration::ZERO));
     };
-    let certain = since.checked_add(GONE).unwrap_or(Timestamp::MAX);
+    let certain = absence::end_of_grace(since);
     if facts.now < certain {
         return provisioned.wait(Some(time_until(facts.now, certain)));
     }

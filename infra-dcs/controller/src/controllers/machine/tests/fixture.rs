@@ -21,7 +21,12 @@ pub(super) struct Fixture {
     pub(super) owner: Option<Machine>,
     pub(super) infra: Option<DCSCluster>,
     pub(super) pool: Option<DCSIpHostnamePool>,
+    pub(super) cluster: Cluster,
     pub(super) has_permit: bool,
+    pub(super) rival: Option<String>,
+    pub(super) claimant: Option<crate::caches::Claimant>,
+    pub(super) may_take_over: bool,
+    pub(super) finds_vms: Reading<bool>,
     pub(super) restart_request: Option<crate::records::restart::RestartRequest>,
     pub(super) left: Option<String>,
     pub(super) recorded: ip_claims::RecordedAddresses,
@@ -48,6 +53,19 @@ pub(super) fn cluster() -> Cluster {
     )
 }
 
+/// Returns the mark of the machine's VM.
+pub(super) fn mark() -> v1::Owner {
+    v1::Owner { resource: "ns/m".into(), management_cluster: "mc".into(), ..v1::Owner::default() }
+}
+
+/// Changes the VM of a fixture.
+pub(super) fn with_vm(fixture: Fixture, change: impl FnOnce(&mut v1::Machine)) -> Fixture {
+    fixture.but(|fixture| {
+        let Reading::Known(Some(vm)) = &mut fixture.vm else { panic!("no VM") };
+        change(vm);
+    })
+}
+
 impl Fixture {
     /// Returns a machine whose prerequisites exist and for which nothing has been done yet.
     pub(super) fn new() -> Self {
@@ -69,7 +87,12 @@ impl Fixture {
             owner: Some(from(owner)),
             infra: Some(from(infra)),
             pool: Some(from(pool)),
+            cluster: cluster(),
             has_permit: true,
+            rival: None,
+            claimant: None,
+            may_take_over: true,
+            finds_vms: Reading::Known(true),
             restart_request: None,
             left: None,
             recorded: ip_claims::RecordedAddresses::default(),
@@ -111,6 +134,7 @@ impl Fixture {
     pub(super) fn attempted() -> Self {
         let mut fixture = Self::placed();
         fixture.record.attempt = Some(Attempt::first(ID.into(), ago(5)));
+        fixture.record.hold(&fixture.machine, None);
         fixture
     }
 
@@ -154,6 +178,7 @@ impl Fixture {
             state_text: format!("{state:?}"),
             boot_media: media.into(),
             attempt: ID.into(),
+            owner: Some(mark()),
             ..v1::Machine::default()
         }));
         self
@@ -252,11 +277,15 @@ impl Fixture {
             machine: &self.machine,
             record: &self.record,
             owner: self.owner.as_ref(),
-            cluster: Some(&cluster()),
+            cluster: Some(&self.cluster),
             infra: self.infra.as_ref(),
             pool: self.pool.as_ref(),
             recorded: self.recorded.clone(),
-            has_permit: self.has_permit,
+            has_permit: Some(self.has_permit),
+            rival: self.rival.clone(),
+            claimant: self.claimant,
+            may_take_over: self.may_take_over,
+            finds_vms: self.finds_vms.clone(),
             now: now(),
             stop_timeout: self.machine.spec.stop_timeout(Duration::from_mins(5)),
             restart_request: self.restart_request,

@@ -7,13 +7,6 @@ fn outcome(fixture: &Fixture) -> (Step, String) {
     (plan.step, plan.conditions.last().map(|condition| condition.reason.clone()).unwrap_or_default())
 }
 
-fn with_vm(fixture: Fixture, change: impl FnOnce(&mut v1::Machine)) -> Fixture {
-    fixture.but(|fixture| {
-        let Reading::Known(Some(vm)) = &mut fixture.vm else { panic!("no VM") };
-        change(vm);
-    })
-}
-
 #[test]
 fn keeps_vm_until_drain_and_hooks_of_its_machine_end() {
     let by_mistake = Fixture::running().deleting().but(|fixture| fixture.owner = Fixture::new().owner);
@@ -86,21 +79,4 @@ fn reports_difference_between_vm_and_entry(#[case] mut fixture: Fixture, #[case]
     let conditions = fixture.plan().conditions;
     let reported = conditions.iter().find(|condition| condition.type_ == condition_types::NETWORK);
     assert_eq!(reported.map(|condition| condition.reason.as_str()), expected);
-}
-
-#[rstest]
-#[case::moved("ns/m", "earlier", None, Step::Mark)]
-#[case::site_keeps_the_old_mark("ns/m", "earlier", Some("mc"), Step::Wait)]
-#[case::current("ns/m", "mc", None, Step::Wait)]
-#[case::of_another("ns/other", "earlier", None, Step::Wait)]
-fn marks_vm_again_after_a_move(
-    #[case] resource: &str,
-    #[case] management: &str,
-    #[case] marked_for: Option<&str>,
-    #[case] expected: Step,
-) {
-    let owner = v1::Owner { resource: resource.into(), management_cluster: management.into(), ..Default::default() };
-    let mut fixture = with_vm(Fixture::running(), |vm| vm.owner = Some(owner));
-    fixture.record.marked_for = marked_for.map(str::to_owned);
-    assert_eq!(fixture.plan().step, expected);
 }

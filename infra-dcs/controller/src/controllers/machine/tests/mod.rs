@@ -1,10 +1,12 @@
 //! Tests the decisions of a machine's lifecycle, including the recovery after a crash at each step.
 
+mod absence;
 mod address_claim;
 mod boot_media;
 mod duplicates;
 mod fixture;
 mod mistakes;
+mod ownership;
 mod placement;
 mod requests;
 mod restart;
@@ -37,7 +39,7 @@ use crate::{
     },
     site::request,
 };
-use fixture::{Fixture, ID, ago, from, now};
+use fixture::{Fixture, ID, ago, from, mark, now, with_vm};
 
 /// The steps to a provisioned machine, and the recovery from a crash between each effect and its record.
 #[rstest]

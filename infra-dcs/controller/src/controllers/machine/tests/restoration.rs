@@ -51,7 +51,7 @@ fn unmarked(name: &str) -> Fixture {
     published(reporting(unrecorded(), ""), "10.0.0.7").but(|fixture| {
         let Reading::Known(Some(vm)) = &mut fixture.vm else { return };
         (vm.name, vm.uuid, vm.attempt) = (name.to_owned(), ID.to_owned(), String::new());
-        vm.compute_cluster_urn = "urn:cluster".into();
+        (vm.owner, vm.compute_cluster_urn) = (None, "urn:cluster".into());
     })
 }
 
