@@ -20,6 +20,7 @@ pub(super) async fn run(environment: &mut Environment, shape: &Shape, progress: 
     steps::media_deleted(environment, shape).await?;
     fail_host(environment, shape, progress).await?;
     fail_datastore(environment, shape, progress).await?;
+    fail_manager(environment, shape, progress).await?;
     invariants::hold(environment, shape).await
 }
 
@@ -59,13 +60,32 @@ async fn fail_datastore(environment: &Environment, shape: &Shape, progress: &Pro
     for name in ["ds-san-1", "ds-san-2"] {
         environment.site.request(Method::PUT, &format!("datastores/{name}"), &json!({"status": "ABNORMAL"})).await?;
     }
-    let mut scale = environment.management.kubectl();
-    scale.args(["scale", "--namespace", &shape.namespace, &format!("machinedeployment/{}-md-0", shape.name)]);
-    process::output(scale.arg(format!("--replicas={}", shape.workers + 1)), None).await?;
+    scale(environment, shape, shape.workers + 1).await?;
     let output = why(environment, shape, progress, |why| is_only_cause(why, "Datastore ds-san-1 ")).await?;
     ensure!(output.contains("ABNORMAL"), "the state of the datastore is missing:\n{output}");
     repair_site(environment).await?;
     why(environment, shape, progress, is_done).await?;
     stage.done("");
     Ok(())
+}
+
+/// Two workers are deleted while the manager does not answer.
+async fn fail_manager(environment: &Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    let stage = progress.stage("failed manager");
+    environment.site.request(Method::POST, "faults", &json!({"fault": "dropBefore"})).await?;
+    scale(environment, shape, shape.workers - 1).await?;
+    let names_two = |line: &str| line.starts_with("  Machines ") && line.matches("-md-0-").count() == 2;
+    let names_manager = |why: &str| is_only_cause(why, "The site does not answer") && why.lines().any(names_two);
+    why(environment, shape, progress, names_manager).await?;
+    repair_site(environment).await?;
+    why(environment, shape, progress, is_done).await?;
+    stage.done("");
+    Ok(())
+}
+
+/// Sets the number of workers, and does not wait for them.
+async fn scale(environment: &Environment, shape: &Shape, workers: u32) -> Result<()> {
+    let mut scale = environment.management.kubectl();
+    scale.args(["scale", "--namespace", &shape.namespace, &format!("machinedeployment/{}-md-0", shape.name)]);
+    process::output(scale.arg(format!("--replicas={workers}")), None).await.map(drop)
 }

@@ -287,7 +287,7 @@ async fn lose_vms_while_counting(environment: &Environment, user: &User<'_>, etc
 pub(super) async fn write(environment: &Environment, shape: &Shape, name: &str) -> Result<()> {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "labels": {"written": ""}}});
     let kubectl = Kubectl::new(environment, shape).await?;
-    kubectl.run(&["create", "--filename=-"], Some(secret.to_string().as_bytes())).await.map(drop)
+    kubectl.run(&["create", "--validate=false", "--filename=-"], Some(secret.to_string().as_bytes())).await.map(drop)
 }
 
 /// Checks that the cluster has exactly these of the Secrets of [`write`].

@@ -2,6 +2,7 @@
 
 use dcs_proto::v1::{self, DatastoreHealth, DatastoreReference, Health, PowerState, SiteHealth};
 
+use super::symptoms::persistent_disks;
 use crate::{
     api::machine::{HeldUpBy, SitePart},
     controllers::machine::MachineContext,
@@ -39,7 +40,7 @@ impl Needs {
     pub(super) fn of_new_vm(
         context: &MachineContext,
         resolved: v1::Placement,
-        new_disks: Vec<DatastoreReference>,
+        declared: Vec<DatastoreReference>,
     ) -> Self {
         let template = resolved.template.map(|template| template.system_datastore_urn);
         let selected = context.record.placement.iter().flat_map(|placement| placement.disk_datastores.clone());
@@ -47,16 +48,26 @@ impl Needs {
             host: None,
             compute_cluster: Some(resolved.compute_cluster_urn),
             datastores: selected.chain(template).chain(persistent_datastores(context)).collect(),
-            new_disks,
+            new_disks: declared.into_iter().chain(missing_volumes(context)).collect(),
         }
     }
 }
 
 /// Returns the datastores with the persistent volumes of the machine's pool entry, attached or not.
 fn persistent_datastores(context: &MachineContext) -> impl Iterator<Item = String> {
-    let status = context.pool.as_ref().and_then(|pool| pool.status.as_ref());
-    let disks = status.into_iter().flat_map(|status| &status.persistent_disk_status);
-    disks.filter(|disk| Some(disk.ip.as_str()) == context.record.ip()).filter_map(|disk| disk.datastore_urn.clone())
+    persistent_disks(context).filter_map(|disk| disk.datastore_urn.clone())
+}
+
+/// Returns where the persistent volumes of the machine's pool entry have yet to be created.
+fn missing_volumes(context: &MachineContext) -> impl Iterator<Item = DatastoreReference> {
+    let entries = context.pool.iter().flat_map(|pool| &pool.spec.pool);
+    let own = entries.filter(|entry| Some(entry.ip()) == context.record.ip());
+    let exists = |slot| persistent_disks(context).any(|disk| disk.slot == slot && disk.volume_urn.is_some());
+    own.flat_map(|entry| &entry.persistent_disk).filter(move |disk| !exists(disk.slot)).map(|disk| DatastoreReference {
+        name: disk.datastore_name.clone().unwrap_or_default(),
+        cluster_name: disk.datastore_cluster_name.clone().unwrap_or_default(),
+        ..DatastoreReference::default()
+    })
 }
 
 /// Returns whether nothing at the site can hold a machine up.

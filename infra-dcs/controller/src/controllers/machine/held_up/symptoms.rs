@@ -4,14 +4,16 @@
 use cluster_api::conditions::{self, ConditionUpdate, Status};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::controllers::machine::MachineContext;
+use crate::{
+    api::{condition_types, pool::PersistentDiskStatus},
+    controllers::machine::MachineContext,
+};
 
 /// Reasons that a failed host, datastore or manager can cause.
-const REASONS: [&str; 15] = [
+const REASONS: [&str; 14] = [
     "BootFailed",
     "CreateFailed",
     "DatastoreNotUploadable",
-    "DiskError",
     "HostUploadUnreachable",
     "NodeNotJoined",
     "PlacementFailed",
@@ -41,16 +43,26 @@ pub(super) fn find(context: &MachineContext, reported: &[ConditionUpdate], now: 
     let metadata = &context.machine.metadata;
     let waits: Vec<_> = reported.iter().filter(|condition| condition.status == Status::False).collect();
     let has_reason = waits.iter().any(|condition| REASONS.contains(&condition.reason.as_str()));
+    // A disk keeps its phase while the pool repeats a refused step.
+    let waits_for_disks = waits.iter().any(|condition| condition.type_ == condition_types::DISKS);
+    let has_failing_disk = waits_for_disks && persistent_disks(context).any(|disk| disk.last_error.is_some());
     // A failure alternates with the steps of the next attempt.
     let was_held_up = context.machine.status.as_ref().is_some_and(|status| status.held_up_by.is_some());
     let is_retrying = was_held_up && !waits.is_empty();
     let deleted_for = metadata.deletion_timestamp.as_ref().map(|time| now.duration_since(time.0));
-    if has_reason || is_retrying || deleted_for.is_some_and(|time| time > USUAL) {
+    if has_reason || has_failing_disk || is_retrying || deleted_for.is_some_and(|time| time > USUAL) {
         return Some(Symptom::Stuck);
     }
     // The Node of a deleted machine is expected to stop.
     let lost_at = node_lost_at(context, now).filter(|_| deleted_for.is_none())?;
     Some(if now.duration_since(lost_at) < MANAGER_LAG { Symptom::NodeJustLost } else { Symptom::Stuck })
+}
+
+/// Returns the states of the persistent disks of the machine's pool entry.
+pub(super) fn persistent_disks(context: &MachineContext) -> impl Iterator<Item = &PersistentDiskStatus> {
+    let status = context.pool.as_ref().and_then(|pool| pool.status.as_ref());
+    let disks = status.into_iter().flat_map(|status| &status.persistent_disk_status);
+    disks.filter(|disk| Some(disk.ip.as_str()) == context.record.ip())
 }
 
 /// Returns since when a Node that has joined does not work.
