@@ -385,7 +385,7 @@ DCSMachine:
       cure: Delete the Machine to replace it.
     VMLossUnconfirmed:
       waits: site
-      cause: The site does not find the VM, but it finds no other either, or the Node is Ready.
+      cause: The manager of the site does not find VMs that may still exist.
       cure: Check the manager of the site. Only if the VM is really lost, follow the runbook "Unconfirmed loss".
     VMOfAnother:
       waits: user

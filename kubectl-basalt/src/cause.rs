@@ -32,6 +32,7 @@ const ORDER: &[(&str, &[&str])] = &[
         "DCSMachine",
         &[
             "Paused",
+            "VMOwned",
             "IPSlotClaimed",
             "BootstrapISOReady",
             "VMProvisioned",

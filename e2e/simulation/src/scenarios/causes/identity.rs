@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{case::Case, story::Story};
 use crate::{
     journal::Done,
-    kinds::{DCS_CLUSTER, DCS_IDENTITY, DCS_MACHINE},
+    kinds::{DCS_CLUSTER, DCS_IDENTITY, DCS_MACHINE, SECRET},
 };
 
 pub(super) const CASES: &[Case] = &[
@@ -31,6 +31,8 @@ pub(super) fn refer_to_identity(story: &Story<'_>) -> bool {
 /// Creates an identity for all namespaces unless it exists, and merges a patch into its spec.
 #[allow(clippy::unnecessary_wraps, reason = "it is a cure")]
 pub(super) fn set_identity(story: &Story<'_>, patch: Value) -> Done {
+    let login = story.get(SECRET, "login");
+    story.store().within("default").create(SECRET, json!({"metadata": {"name": "login"}, "data": login["data"]}));
     let store = story.store().within("");
     let spec = json!({"secretName": "login", "site": "site-1", "allowedNamespaces": {"selector": {}}});
     store.create(DCS_IDENTITY, json!({"metadata": {"name": "team"}, "spec": spec}));

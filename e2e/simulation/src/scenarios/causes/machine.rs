@@ -65,7 +65,9 @@ pub(super) const CASES: &[Case] = &[
         |story| {
             let pool = story.get(DCS_POOL, "pool");
             let mut entries: Vec<_> = items(&pool, "/spec/pool").cloned().collect();
-            entries.iter_mut().for_each(|entry| entry["gateway"] = entry["ip"].clone());
+            let used = ["m-0", "m-1", "m-2"].map(|machine| json!(story.address_of(machine)));
+            let free = entries.iter_mut().filter(|entry| !used.contains(&entry["ip"]));
+            free.for_each(|entry| entry["gateway"] = entry["ip"].clone());
             story.change(DCS_POOL, "pool", json!({"pool": entries}))
         },
         RESTORE_POOL,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dcs_proto::v1;
 
 use super::{
-    Decision, Fact, Facts, Plan, Reading,
+    Decision, DesiredAttachment, Fact, Facts, Plan, Reading,
     plan::{PlanBuilder, error, plan},
 };
 use crate::{
@@ -82,9 +82,12 @@ fn check_dispute(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume, ot
          wrong one",
         volume.urn
     );
+    let is_leaving_vm = matches!(facts.attachment, DesiredAttachment::Detach { .. });
     match other.claimant {
         Claimant::Older => Some(Decision::Plan(disown(record, facts.is_removed, &problem))),
-        Claimant::Younger => (!volume.bound).then(|| error(record, "VolumeClaimDisputed", problem).build()),
+        Claimant::Younger => {
+            (!volume.bound && !is_leaving_vm).then(|| error(record, "VolumeClaimDisputed", problem).build())
+        }
     }
 }
 

@@ -67,17 +67,16 @@ impl DiskReconciler {
         let management_cluster = self.management.uid().await?;
         let is_removed = disk.ending || disk.is_kept;
         let is_paused = disk.suspension == Some(Suspension::Paused);
-        let left_to = disk.infra.as_deref().and_then(|infra| management::left_to(infra, &management_cluster));
-        match (record.filter(|_| !is_paused), left_to) {
-            (Some(record), _) if record.is_copy(&disk.mark.resource) => {
+        let is_left = disk.infra.as_deref().and_then(|infra| management::left_to(infra, &management_cluster)).is_some();
+        match record.filter(|_| !is_paused) {
+            Some(record) if record.is_copy(&disk.mark.resource) => {
                 return Ok(disown(record, is_removed, "the record is a copy of that of another pool"));
             }
-            (Some(record), Some(other)) => {
-                return Ok(disown(record, is_removed, &format!("the volume was left to management cluster {other}")));
-            }
+            // The volume remains for the other management cluster.
+            Some(_) if is_left && is_removed => return Ok(Plan::suspended(None, None, None)),
             _ => {}
         }
-        let Some(infra) = disk.infra.as_deref().filter(|_| disk.suspension.is_none() && left_to.is_none()) else {
+        let Some(infra) = disk.infra.as_deref().filter(|_| disk.suspension.is_none() && !is_left) else {
             return Ok(Plan::suspended(disk.suspension.as_ref(), record, status));
         };
         let name = infra.name_any();
