@@ -44,6 +44,11 @@ async fn handed_over(world: &World) -> String {
     world.until("handed over", condition).await
 }
 
+/// Returns the calls that have changed the VM, apart from its mark.
+fn power_changes(world: &World) -> Vec<&'static str> {
+    world.site.lock().changes.iter().copied().filter(|change| *change != "MarkMachine").collect()
+}
+
 #[tokio::test(start_paused = true)]
 async fn unhealthy_machine_is_restarted_twice_and_then_handed_over() {
     let world = unhealthy(json!({}));
@@ -52,7 +57,7 @@ async fn unhealthy_machine_is_restarted_twice_and_then_handed_over() {
         message,
         "the Machine did not become healthy after a restart of its VM; waiting for the owner to replace the Machine"
     );
-    assert_eq!(world.site.lock().changes, ["PowerOff", "PowerOn", "PowerOff", "PowerOn"]);
+    assert_eq!(power_changes(&world), ["PowerOff", "PowerOn", "PowerOff", "PowerOn"]);
     assert_eq!(world.get::<DCSRemediation>("m").unwrap().status.unwrap().restarts, Some(2));
     assert!(world.has_event("Machine", "m", "RetryLimitReached"));
     assert!(world.has_event("DCSMachine", "m", "Restarting"));
@@ -62,5 +67,5 @@ async fn unhealthy_machine_is_restarted_twice_and_then_handed_over() {
 async fn control_plane_machine_is_handed_over_without_a_restart() {
     let world = unhealthy(json!({labels::CONTROL_PLANE: ""}));
     assert!(handed_over(&world).await.contains("etcd could lose its quorum"));
-    assert!(world.site.lock().changes.is_empty());
+    assert!(power_changes(&world).is_empty());
 }
