@@ -302,6 +302,9 @@ fn of_machine(caches: &Caches, machine: &DCSMachine, now: Timestamp) -> Vec<Item
     if caches.owner_of(machine).is_none() {
         items.push(Item::Decision("create its Machine, or delete it: it is not reconciled without one".into()));
     }
+    if caches.other_claim_to_vm(machine).is_some() {
+        items.push(Item::Decision("another DCSMachine has the same spec.vmUrn: delete the wrong one".into()));
+    }
     let pool = spec.ip_host_pool_ref.own_pool().unwrap_or_default();
     let Some(pool) = caches.pools.get(&ObjectKey::of(machine).with_name(pool)) else {
         items.push(Item::Decision(format!("create {}", spec.ip_host_pool_ref)));

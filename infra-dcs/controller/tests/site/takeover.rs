@@ -192,6 +192,21 @@ async fn never_deletes_vm_of_another_machine() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn marks_a_vm_only_when_one_machine_claims_it() {
+    let world = published();
+    let spec = world.get::<DCSMachine>("m-0").unwrap().spec;
+    world.create::<DCSMachine>(json!({"metadata": {"name": "second"}, "spec": spec}));
+    let plan = takeover::plan(world.manager()).await.unwrap().to_string();
+    assert_eq!(plan.matches("! another DCSMachine has the same spec.vmUrn").count(), 2, "{plan}");
+    world.start();
+    world.until("reported", || world.has_event("DCSMachine", "m-0", "VMClaimDisputed").then_some(())).await;
+    let mark = || world.site.lock().machines[0].owner.clone();
+    assert_eq!(mark(), None);
+    world.delete::<DCSMachine>("second");
+    assert_eq!(world.until("marked", mark).await.resource, "default/m-0");
+}
+
+#[tokio::test(start_paused = true)]
 async fn vm_that_is_kept_keeps_its_address() {
     let world = published();
     world.change::<DCSMachine>("m-0", json!({"metadata": {"annotations": {labels::RETAIN_VM: "true"}}}));
