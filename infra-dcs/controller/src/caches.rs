@@ -44,7 +44,7 @@ const BY_NAMESPACE: &str = "namespace";
 /// Index of `DCSMachine`s and pools by the IDs of the site tasks that they wait for.
 const BY_TASK: &str = "task";
 /// Index of `DCSMachine`s by the IP addresses of their NICs, of `DCSCluster`s by their endpoint, of pools by the
-/// addresses of VMs without a machine, of `IPAddress`es by theirs, and of `IPAddressClaim`s by `namespace/name` of their
+/// addresses of VMs without a machine, of `IPAddress`es by their address, and of `IPAddressClaim`s by `namespace/name` of their
 /// `IPAddress`.
 const BY_ADDRESS: &str = "address";
 

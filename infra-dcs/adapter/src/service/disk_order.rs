@@ -3,7 +3,7 @@
 
 use crate::vrm::wire::{Disk, Vm};
 
-/// Returns the system disk. If several disks have the first slot of a bus, volumes that others attach are told from it
+/// Returns the system disk. If several disks have the first slot of a bus, volumes that others attach differ from it
 /// by being independent, by a name that is not derived from the VM, and by the bus SCSI, which CSI drivers use.
 pub(super) fn system_disk(vm: &Vm) -> Option<&Disk> {
     let candidates = vm.vm_config.disks.iter().flatten().filter(|disk| disk.sequence_num == 1);

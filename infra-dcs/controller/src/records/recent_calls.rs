@@ -1,7 +1,7 @@
 //! Remembers the recent calls that change something at a site, and delays those that come too often.
 //!
 //! A call is only made again if it was refused, its task failed, or it had no effect. So each repetition waits longer than
-//! the one before, whatever has triggered the reconcile. Nothing is stored: after a restart, a call is made once more.
+//! the one before, whatever has triggered the reconcile. Nothing is stored: after a restart, a call is made again at once.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 

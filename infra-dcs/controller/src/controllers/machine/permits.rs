@@ -1,7 +1,7 @@
 //! Limits the number of VMs that are created at a site at the same time.
 //!
 //! A machine asks for a permit when nothing else stops its creation. It loses the permit, or its place in the queue, as soon
-//! as a reconcile finds that it cannot proceed. So no object can hold a place by what its record says.
+//! as a reconcile finds that it cannot proceed. So no object can hold a place by its record alone.
 //!
 //! Namespaces take turns: the next permit goes to the one that has the fewest, and then to the one that got its last permit
 //! longest ago. Within a namespace, control plane machines are first, then older machines.

@@ -55,7 +55,7 @@ impl Caches {
     }
 
     /// Reports that another VM of the same VM template runs another version than a machine needs. The site does not know
-    /// what a VM template contains, and boot data can install a kubelet, so this is no proof.
+    /// what a VM template contains, and boot data can install a kubelet, so this is not a proof.
     fn other_version(&self, machine: &DCSMachine, other: &DCSMachine) -> Option<String> {
         let name = &machine.spec.vm_template_name;
         let its_owner = self.owner_of(other).filter(|_| other.spec.vm_template_name == *name)?;

@@ -84,7 +84,7 @@ pub fn endpoint<'a>(new: &DCSCluster, pools: impl IntoIterator<Item = &'a DCSIpH
         }
         let names: Vec<_> = pools.iter().map(|pool| pool.name_any()).collect();
         format!(
-            "is outside the subnets in spec.pool of DCSIpHostnamePool {}; the control plane machines serve it in theirs",
+            "is outside the subnets in spec.pool of DCSIpHostnamePool {}; the control plane machines serve it in their own subnet",
             names.join(", ")
         )
     } else {

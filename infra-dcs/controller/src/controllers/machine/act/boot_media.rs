@@ -119,7 +119,7 @@ impl MachineReconciler {
                         .await;
                 }
                 self.record("machine-record-media-deleted", context, |record| {
-                    // The next attempt reports why a creation failed, and a deletion proves that the VM is gone.
+                    // The next attempt reports why a creation failed, and a deletion proves that the VM was deleted.
                     record.task = record.task.take().filter(|task| matches!(task.work, Work::Create | Work::Delete));
                     record.uploading = false;
                     record.media = Some(media::removed(media.clone(), now));
