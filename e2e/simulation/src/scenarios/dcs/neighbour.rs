@@ -19,7 +19,7 @@ use super::{
     },
 };
 use crate::{
-    journal::Done,
+    journal::{Done, Violation},
     kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE, NAMESPACE, SECRET},
     models::{core::Core, site::NEIGHBOUR, workload::WorkloadCluster},
     scenarios::{checks, clusterctl_move, user::User},
@@ -126,7 +126,17 @@ pub(super) async fn take_addresses(user: &User<'_>, state: &State) -> Done {
         create_machine_of(&other, &new_name(state, "n"), "c", &pool);
     }
     user.look_away().await;
-    replace_machine(user, state, &name);
+    let added = replace_machine(user, state, &name);
+    // A permit that is held in vain expires, so the end of the wait would prove nothing.
+    sleep(Duration::from_secs(300)).await;
+    if user
+        .world
+        .user
+        .get(DCS_MACHINE, &added)
+        .is_some_and(|it| it["status"].to_string().contains("WaitingForDeployPermit"))
+    {
+        return Err(Violation::new("queue", format!("{added} waits behind machines that cannot proceed")));
+    }
     settle(user).await?;
     leave(user, &other).await
 }
