@@ -203,7 +203,8 @@ pub async fn resources(environment: &Environment, shape: &Shape) -> Result<Value
 pub async fn only_marks_changed(environment: &Environment, shape: &Shape, before: &Value) -> Result<()> {
     marks_name_management_cluster(environment, shape).await?;
     let after = resources(environment, shape).await?;
-    ensure!(*before == after, "the move changed\n{before:#}\nto\n{after:#}");
+    // The summary of a run repeats only the first line.
+    ensure!(*before == after, "the move changed {} in\n{before:#}", json_patch::diff(before, &after));
     Ok(())
 }
 

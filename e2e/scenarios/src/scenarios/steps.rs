@@ -228,12 +228,13 @@ pub async fn scale(
 
 /// Waits until boot media are deleted, which happens soon after a machine has joined.
 pub async fn media_deleted(environment: &Environment, shape: &Shape) -> Result<()> {
-    let prefix = format!("{}-", shape.name);
     wait::until(MEDIA_TIMEOUT, async || {
-        let files = environment.site.control("files").await?;
-        let mut names = files.as_array().into_iter().flatten().filter_map(|file| file["name"].as_str());
-        let found = names.find(|name| name.starts_with(&prefix)).map(|name| format!("boot medium {name} still exists"));
-        Ok(found.map_or(Ok(()), Err))
+        let mut media = site_objects(environment, shape).await?;
+        media.retain(|object| object.starts_with("files/"));
+        // This does not depend on the names of files, so it also holds for media on a share.
+        let in_drives = vms(environment, shape).await?;
+        media.extend(in_drives.iter().filter_map(|vm| vm["medium"].as_str().map(str::to_owned)));
+        Ok(wait::met(media.is_empty(), || format!("these boot media still exist: {}", media.join(", "))))
     })
     .await
 }
