@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use kubectl_basalt::object::ObjectReference;
+use kubectl_basalt::{images::ImageRegistry, object::ObjectReference};
 
 /// Kinds that can be named, with their short names.
 const KINDS: &[(&str, &[&str])] = &[
@@ -21,7 +21,7 @@ const KINDS: &[(&str, &[&str])] = &[
 /// Explain why a Cluster API cluster on DCS is not moving, and restore it.
 ///
 /// The tool reads the objects of the management cluster, finds the cause among many symptoms, and names who has to act.
-/// Only `backup`, `restore` and `rotate` change something. Only `orphans`, and `doctor` with `--sites` or `--network`, read Secrets.
+/// Only `backup`, `restore` and `rotate` change a cluster. Only `orphans`, and `doctor` with `--sites` or `--network`, read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]
@@ -94,6 +94,66 @@ pub enum Command {
                             Exit codes: 0 if the stage is complete, 1 if you must act or nothing was changed, 2 after \
                             other errors.")]
     Rotate(Rotate),
+    /// List the container images that clusters need, and carry them to a site without internet access
+    ///
+    /// These commands read files, and need no cluster. `save` and `push` run skopeo, and use the logins of `skopeo login`.
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  \
+        kubectl basalt images list --registry registry.example.com/kubernetes --release target/releases prod.yaml\n  \
+        kubectl basalt images save --registry registry.example.com/kubernetes --archive images.tar prod.yaml\n  \
+        kubectl basalt images push images.tar\n\n\
+        Exit codes: 0 after success, 2 after errors.")]
+    Images(Images),
+}
+
+#[derive(Subcommand)]
+pub enum Images {
+    /// Print each image with its source, and its name in the registry of the site
+    List {
+        #[command(flatten)]
+        selection: ImageSelection,
+        /// Format of the output
+        #[arg(short, long, value_enum, default_value = "text")]
+        output: Output,
+    },
+    /// Download the images that `list` prints into one file
+    Save {
+        #[command(flatten)]
+        selection: ImageSelection,
+        /// File to write
+        #[arg(long, value_name = "FILE")]
+        archive: PathBuf,
+        /// Save the images for all platforms [default: only linux/amd64, except for images that are named by digest]
+        #[arg(long)]
+        all_platforms: bool,
+    },
+    /// Upload the images of an archive to the registry for which it was saved. It is safe to repeat
+    Push {
+        /// File that `save` has written. Each image is unpacked in $TMPDIR while it is uploaded
+        archive: PathBuf,
+        /// Directory with the authority of the registry as a file *.crt [default: that of skopeo]
+        #[arg(long, value_name = "DIR")]
+        cert_dir: Option<PathBuf>,
+    },
+}
+
+#[derive(Args)]
+pub struct ImageSelection {
+    /// Manifests of clusters, as `clusterctl generate cluster` prints them, and of workloads
+    #[arg(value_name = "FILE", required_unless_present = "release")]
+    pub manifests: Vec<PathBuf>,
+    /// Registry of the site, as host and path
+    #[arg(long, env = "DCS_REGISTRY")]
+    pub registry: ImageRegistry,
+    /// Add the images of the management cluster and of the internal load balancer, from the directory of a release
+    #[arg(long, value_name = "DIR")]
+    pub release: Option<PathBuf>,
+    /// Add the images that the clusters need for an upgrade to this version. Can be repeated
+    #[arg(long, value_name = "VERSION", requires = "manifests")]
+    pub upgrade_to: Vec<String>,
+    /// kubeadm of a version that the clusters have or get; only it knows the tags of etcd and CoreDNS. Can be repeated
+    #[arg(long, value_name = "PROGRAM", default_value = "kubeadm")]
+    pub kubeadm: Vec<PathBuf>,
 }
 
 #[derive(Args)]

@@ -8,6 +8,7 @@
 pub mod cause;
 pub mod cluster;
 pub mod doctor;
+pub mod images;
 pub mod object;
 pub mod orphans;
 pub mod recovery;

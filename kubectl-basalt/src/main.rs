@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod adapter;
+mod air_gap;
 mod arguments;
 mod backup;
 mod own_cluster;
@@ -54,16 +55,17 @@ async fn run(arguments: &Arguments) -> Result<u8> {
     // Commands of the adapter can take longer than other calls.
     let runs_adapter = matches!(arguments.command, Command::Orphans(_) | Command::Doctor(Doctor { sites: true, .. }));
     let silence = if runs_adapter { adapter::TIMEOUT } else { read::TIMEOUT };
-    let connection = read::connect(&arguments.connection, silence).await?;
+    let connect = || read::connect(&arguments.connection, silence);
     match &arguments.command {
-        Command::Describe(options) => explain(&connection, options, text::describe).await,
-        Command::Why(options) => explain(&connection, options, text::why).await,
-        Command::Doctor(options) => doctor(&connection, options).await,
-        Command::Orphans(scope) => list_orphans(&connection, scope).await,
-        Command::Backup { cluster } => backup::request(&connection, cluster).await,
-        Command::Backups { cluster, scope } => backup::list(&connection, cluster.as_deref(), scope).await,
-        Command::Rotate(options) => rotate::run(&connection, options).await,
-        Command::Restore(options) => restore::run(&connection, options).await,
+        Command::Describe(options) => explain(&connect().await?, options, text::describe).await,
+        Command::Why(options) => explain(&connect().await?, options, text::why).await,
+        Command::Doctor(options) => doctor(&connect().await?, options).await,
+        Command::Orphans(scope) => list_orphans(&connect().await?, scope).await,
+        Command::Backup { cluster } => backup::request(&connect().await?, cluster).await,
+        Command::Backups { cluster, scope } => backup::list(&connect().await?, cluster.as_deref(), scope).await,
+        Command::Rotate(options) => rotate::run(&connect().await?, options).await,
+        Command::Restore(options) => restore::run(&connect().await?, options).await,
+        Command::Images(command) => air_gap::run(command).await.map(|()| 0),
     }
 }
 
