@@ -2,6 +2,9 @@
 # Variables without a default are required, and so is DCS_DATASTORE_CLUSTER or DCS_DATASTORE. `site.yaml` is an example
 # of the Secret and the pools that must exist in the namespace. clusterctl inserts values as they are, so names of
 # Kubernetes objects have the tag `!!str`, and other texts are blocks (`|2-`), in which no character has a meaning.
+# A substitution of the form A/(A:=-)/text inserts its text only if the variable A is set.
+# These variables are used only in such texts: ${DCS_NO_PROXY:=localhost} ${DCS_OIDC_CLIENT_ID:=kubernetes}
+# ${DCS_OIDC_USERNAME_CLAIM:=email} ${DCS_OIDC_GROUPS_CLAIM:=groups}
 # Core Cluster API needs the feature gate `ClusterTopology`. Pools need one free entry more than machines, for updates.
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: Cluster
@@ -14,6 +17,7 @@ metadata:
     infrastructure.cluster.x-k8s.io/network-plugin: "${DCS_NETWORK_PLUGIN:=flannel}"
   annotations:
     infrastructure.cluster.x-k8s.io/verify-kubelets: "true" # See the patch of this name in the ClusterClass.
+    infrastructure.cluster.x-k8s.io/hardened: "true" # See the patch `hardening`.
 spec:
   clusterNetwork:
     pods:
@@ -41,9 +45,38 @@ spec:
         ${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/vrid: }${DCS_CONTROL_PLANE_VRID}
     - name: credentialsSecret
       value: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
-    # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
-    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/- name: identity}
-      ${DCS_IDENTITY/${DCS_IDENTITY:=-}/value: !!str }${DCS_IDENTITY}
+${DCS_IDENTITY/${DCS_IDENTITY:=-}/
+    - name: identity # It replaces the Secret.
+      value: !!str }${DCS_IDENTITY}
+${DCS_POD_SECURITY/${DCS_POD_SECURITY:=-}/
+    - name: podSecurity
+      value: }${DCS_POD_SECURITY}
+${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+    - name: oidc
+      value:
+        issuer: |2-
+          }${DCS_OIDC_ISSUER}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        clientID: |2-
+          }${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CLIENT_ID:=kubernetes}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        usernameClaim: |2-
+          }${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_USERNAME_CLAIM:=email}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        groupsClaim: |2-
+          }${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_GROUPS_CLAIM:=groups}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        ca: "}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CA_B64}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/"}
+${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+    - name: registry
+      value:
+        name: |2-
+          }${DCS_REGISTRY}${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+        ca: "}${DCS_REGISTRY/${DCS_REGISTRY:=-}/${DCS_REGISTRY_CA_B64}}${DCS_REGISTRY/${DCS_REGISTRY:=-}/"
+        loginSecret: "}${DCS_REGISTRY/${DCS_REGISTRY:=-}/${DCS_REGISTRY_LOGIN_SECRET}}${DCS_REGISTRY/${DCS_REGISTRY:=-}/"}
+${DCS_PROXY/${DCS_PROXY:=-}/
+    - name: proxy
+      value:
+        url: |2-
+          }${DCS_PROXY}${DCS_PROXY/${DCS_PROXY:=-}/
+        except: |2-
+          }${DCS_PROXY/${DCS_PROXY:=-}/${DCS_NO_PROXY:=localhost}}
     - name: vmTemplate
       value: |2-
         ${DCS_VM_TEMPLATE}

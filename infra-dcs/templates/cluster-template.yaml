@@ -2,6 +2,9 @@
 # Variables without a default are required, and so is DCS_DATASTORE_CLUSTER or DCS_DATASTORE. `site.yaml` is an example
 # of the Secret and the pools that must exist in the namespace. clusterctl inserts values as they are, so names of
 # Kubernetes objects have the tag `!!str`, and other texts are blocks (`|2-`), in which no character has a meaning.
+# A substitution of the form A/(A:=-)/text inserts its text only if the variable A is set.
+# These variables are used only in such texts: ${DCS_NO_PROXY:=localhost} ${DCS_OIDC_CLIENT_ID:=kubernetes}
+# ${DCS_OIDC_USERNAME_CLAIM:=email} ${DCS_OIDC_GROUPS_CLAIM:=groups}
 # Pools need one free entry more than machines, for updates.
 apiVersion: cluster.x-k8s.io/v1beta2
 kind: Cluster
@@ -67,11 +70,11 @@ spec:
         name: ${CLUSTER_NAME}-control-plane
   kubeadmConfigSpec:
     format: ${DCS_BOOT_FORMAT:=ignition}
+${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
     users:
     - name: boot
       sudo: ALL=(ALL) NOPASSWD:ALL
-      # The first use of a variable decides whether it is required. This one is; its length is ${#DCS_SSH_KEY}
-      sshAuthorizedKeys: ['${DCS_SSH_KEY//'/''}']
+      sshAuthorizedKeys: ['}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/${DCS_SSH_KEY//'/''}}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/']}
     ntp:
       servers: ${DCS_NTP_SERVERS:=[]}
       # `true` if the variable is set. Otherwise, the settings of the image remain.
@@ -104,8 +107,152 @@ spec:
         exec >certs.d/_default/hosts.toml
         printf '%s\n[host]\n' "$ca"
         if [ -n "$mirror" ]; then printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\n%s\n' "$mirror" "$ca"; fi
+    -
+      path: /etc/kubernetes/policies/audit.yaml
+      permissions: "0600"
+      content: |
+        apiVersion: audit.k8s.io/v1
+        kind: Policy
+        omitStages: [RequestReceived]
+        omitManagedFields: true
+        rules:
+        - level: Metadata
+          resources: [{resources: [secrets]}]
+        # Probes, heartbeats and the reads of Kubernetes itself would displace all other entries.
+        - level: None
+          nonResourceURLs: ["/healthz*", "/livez*", "/readyz*", /version]
+        - level: None
+          verbs: [get, update]
+          resources: [{group: coordination.k8s.io, resources: [leases]}]
+        - level: None
+          verbs: [create, patch]
+          resources: [{resources: [events]}, {group: events.k8s.io}]
+        - level: None
+          verbs: [get, list, watch]
+          users: ["system:apiserver", "system:kube-controller-manager", "system:kube-scheduler"]
+        - level: None
+          verbs: [get, list, watch]
+          userGroups: ["system:nodes"]
+        # Only these requests are logged with their content. Others can have passwords, such as in the variables of a pod.
+        - level: Request
+          verbs: [create, update, patch]
+          resources: [{group: rbac.authorization.k8s.io}]
+        - level: Metadata
+    -
+      path: /etc/kubernetes/policies/admission.yaml
+      permissions: "0600"
+      content: |
+        apiVersion: apiserver.config.k8s.io/v1
+        kind: AdmissionConfiguration
+        plugins:
+        - name: PodSecurity
+          configuration:
+            apiVersion: pod-security.admission.config.k8s.io/v1
+            kind: PodSecurityConfiguration
+            exemptions:
+              namespaces: [kube-system]
+            defaults:
+              warn: restricted
+              audit: restricted
+              enforce: ${DCS_POD_SECURITY:=privileged}
+${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/
+    -
+      path: /etc/kubernetes/pki/oidc-ca.crt
+      permissions: "0644"
+      encoding: base64
+      content: "}${DCS_OIDC_CA_B64}${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/"}
+    -
+      path: /etc/kubernetes/patches/kubeletconfiguration-hardening+merge.yaml
+      permissions: "0644"
+      content: |
+        seccompDefault: true
+        podPidsLimit: 4096
+        kubeReserved: {memory: 512Mi, pid: "2000"}
+        systemReserved: {memory: 256Mi, pid: "1000"}
+        shutdownGracePeriod: 40s # Ordinary pods have 30 s, and critical pods the rest.
+        shutdownGracePeriodCriticalPods: 10s
+        tlsMinVersion: VersionTLS12
+        tlsCipherSuites: [
+          TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
+          ]
+${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+    -
+      path: /etc/containerd/inside/setup.sh
+      permissions: "0644"
+      content: |
+        # Makes containerd ask one registry for every image, under the path that the image has in its own registry.
+        set -eu
+        umask 077
+        cd /etc/containerd
+        registry=$(tr -d '[:space:]' <inside/registry | sed 's|^https://||; s|/*$||')
+        if ! printf '%s\n' "$registry" | grep -Eqx '[][A-Za-z0-9.:-]+(/[a-z0-9._-]+)*'; then
+          echo "error: DCS_REGISTRY must be a host and a path, such as registry.example.com/kubernetes" >&2
+          exit 1
+        fi
+        host=$(echo "$registry" | cut -d/ -f1)
+        path=$(echo "$registry" | sed 's|^[^/]*||')
+        login=
+        if [ -f inside/login ]; then
+          login=$(tr -d '[:space:]' <inside/login)
+          if ! printf %s "$login" | base64 -d >/dev/null 2>&1 || ! printf %s "$login" | base64 -d | grep -q :; then
+            echo "error: the key auth of DCS_REGISTRY_LOGIN_SECRET must have USER:PASSWORD in base64" >&2
+            exit 1
+          fi
+          login="header.Authorization = \"Basic $login\""
+        fi
+        # A Cluster can have other authorities than its ClusterClass.
+        if [ -f inside/ca.crt ]; then (echo && cat inside/ca.crt) >>registry-ca.crt; fi
+        ca=
+        if grep -q '[^[:space:]]' registry-ca.crt; then ca='ca = "/etc/containerd/registry-ca.crt"'; fi
+        mkdir -p certs.d/_default "certs.d/$host"
+        all=certs.d/_default/hosts.toml
+        # A mirror is already in this file, and is asked first.
+        if ! grep -q '[^[:space:]]' registry-mirror; then echo "$ca" >"$all"; fi
+        chmod 600 "$all"
+        entry='[host."https://%s/v2%s"]\ncapabilities = ["pull", "resolve"]\noverride_path = true\n%s\n%s\n'
+        # shellcheck disable=SC2059
+        printf "$entry" "$host" "$path" "$ca" "$login" >>"$all"
+        # An image that is named after this registry already has the whole path.
+        # shellcheck disable=SC2059
+        printf "%s\n$entry" "$ca" "$host" "" "$ca" "$login" >"certs.d/$host/hosts.toml"
+    - path: /etc/containerd/inside/registry
+      permissions: "0644"
+      content: |2-
+        }${DCS_REGISTRY}
+${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
+    -
+      path: /etc/containerd/inside/login
+      permissions: "0600"
+      contentFrom:
+        secret:
+          key: auth
+          name: !!str }${DCS_REGISTRY_LOGIN_SECRET}
+${DCS_PROXY/${DCS_PROXY:=-}/
+    -
+      path: /etc/systemd/system/containerd.service.d/proxy.conf
+      permissions: "0644"
+      content: |
+        [Service]
+        EnvironmentFile=/etc/containerd/proxy.env
+    - path: /etc/containerd/proxy.env
+      permissions: "0600"
+      content: |
+        HTTP_PROXY=}${DCS_PROXY}${DCS_PROXY/${DCS_PROXY:=-}/
+        HTTPS_PROXY=}${DCS_PROXY}${DCS_PROXY/${DCS_PROXY:=-}/
+        NO_PROXY=}${DCS_PROXY/${DCS_PROXY:=-}/${SERVICE_CIDR:=10.96.0.0/12}}${DCS_PROXY/${DCS_PROXY:=-}/,}${DCS_PROXY/${DCS_PROXY:=-}/${DCS_NO_PROXY:=localhost}}
     preKubeadmCommands:
     - sh /etc/containerd/registry-setup.sh || exit 1
+${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+    - sh /etc/containerd/inside/setup.sh || exit 1}
+${DCS_PROXY/${DCS_PROXY:=-}/
+    - systemctl daemon-reload && systemctl try-restart containerd || exit 1}
+${DCS_POD_SECURITY/${DCS_POD_SECURITY:=-}/
+    - >-
+      grep -Eq 'enforce: (privileged|baseline|restricted)$' /etc/kubernetes/policies/admission.yaml ||
+      (echo 'error: DCS_POD_SECURITY must be privileged, baseline or restricted' >&2; false) || exit 1}
+    postKubeadmCommands:
+    - chmod 600 /var/lib/kubelet/config.yaml
+    - install -d -m 700 /var/lib/etcd # The root of a new file system is open to all users.
     initConfiguration:
       patches:
         directory: /etc/kubernetes/patches
@@ -132,6 +279,21 @@ spec:
       imageRepository: |2-
         ${DCS_IMAGE_REPOSITORY:=registry.k8s.io}
       encryptionAlgorithm: ECDSA-P256
+      controllerManager:
+        extraArgs:
+        - {name: profiling, value: "false"}
+        - {name: tls-min-version, value: VersionTLS12}
+        - name: tls-cipher-suites
+          value:
+            TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
+        - {name: terminated-pod-gc-threshold, value: "1000"}
+      scheduler:
+        extraArgs:
+        - {name: profiling, value: "false"}
+        - {name: tls-min-version, value: VersionTLS12}
+        - name: tls-cipher-suites
+          value:
+            TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
       apiServer:
         extraVolumes:
         - name: encryption-provider
@@ -139,13 +301,48 @@ spec:
           mountPath: /etc/kubernetes/encryption-provider.conf
           pathType: File
           readOnly: true
+        - {name: policies, hostPath: /etc/kubernetes/policies, mountPath: /etc/kubernetes/policies, pathType: Directory, readOnly: true}
+        - {name: audit-log, hostPath: /var/log/kubernetes, mountPath: /var/log/kubernetes, pathType: DirectoryOrCreate}
         extraArgs:
         - name: shutdown-delay-duration # The load balancer has this time to notice that a server is leaving.
           value: 15s
         - name: encryption-provider-config
           value: /etc/kubernetes/encryption-provider.conf
+        - {name: profiling, value: "false"}
+        - {name: tls-min-version, value: VersionTLS12}
+        - name: tls-cipher-suites
+          value:
+            TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
+        - {name: admission-control-config-file, value: /etc/kubernetes/policies/admission.yaml}
+        - {name: audit-policy-file, value: /etc/kubernetes/policies/audit.yaml}
+        - {name: audit-log-path, value: /var/log/kubernetes/audit.log}
+        - {name: audit-log-maxage, value: "30"}
+        - {name: audit-log-maxbackup, value: "10"}
+        - {name: audit-log-maxsize, value: "100"}
+        - {name: audit-log-compress, value: "true"}
+        - {name: service-account-extend-token-expiration, value: "false"}
         - name: kubelet-certificate-authority
           value: /etc/kubernetes/pki/ca.crt
+${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        - name: oidc-issuer-url
+          value: |2-
+            }${DCS_OIDC_ISSUER}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        - name: oidc-client-id
+          value: |2-
+            }${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CLIENT_ID:=kubernetes}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        - name: oidc-username-claim
+          value: |2-
+            }${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_USERNAME_CLAIM:=email}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        - name: oidc-groups-claim
+          value: |2-
+            }${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_GROUPS_CLAIM:=groups}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+        - name: oidc-username-prefix # The issuer cannot name a user or a group of Kubernetes, such as system:masters.
+          value: "oidc:"
+        - name: oidc-groups-prefix
+          value: "oidc:"
+}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/
+        - name: oidc-ca-file
+          value: /etc/kubernetes/pki/oidc-ca.crt}}
   rollout:
     before:
       certificatesExpiryDays: 90 # Machines are replaced before their certificates expire.
@@ -305,11 +502,11 @@ spec:
   template:
     spec:
       format: ${DCS_BOOT_FORMAT:=ignition}
+${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
       users:
       - name: boot
         sudo: ALL=(ALL) NOPASSWD:ALL
-        # The first use of a variable decides whether it is required. This one is; its length is ${#DCS_SSH_KEY}
-        sshAuthorizedKeys: ['${DCS_SSH_KEY//'/''}']
+        sshAuthorizedKeys: ['}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/${DCS_SSH_KEY//'/''}}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/']}
       ntp:
         servers: ${DCS_NTP_SERVERS:=[]}
         # `true` if the variable is set. Otherwise, the settings of the image remain.
@@ -342,8 +539,93 @@ spec:
           exec >certs.d/_default/hosts.toml
           printf '%s\n[host]\n' "$ca"
           if [ -n "$mirror" ]; then printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\n%s\n' "$mirror" "$ca"; fi
+      -
+        path: /etc/kubernetes/patches/kubeletconfiguration-hardening+merge.yaml
+        permissions: "0644"
+        content: |
+          seccompDefault: true
+          podPidsLimit: 4096
+          kubeReserved: {memory: 512Mi, pid: "2000"}
+          systemReserved: {memory: 256Mi, pid: "1000"}
+          shutdownGracePeriod: 40s # Ordinary pods have 30 s, and critical pods the rest.
+          shutdownGracePeriodCriticalPods: 10s
+          tlsMinVersion: VersionTLS12
+          tlsCipherSuites: [
+            TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
+            ]
+${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+      -
+        path: /etc/containerd/inside/setup.sh
+        permissions: "0644"
+        content: |
+          # Makes containerd ask one registry for every image, under the path that the image has in its own registry.
+          set -eu
+          umask 077
+          cd /etc/containerd
+          registry=$(tr -d '[:space:]' <inside/registry | sed 's|^https://||; s|/*$||')
+          if ! printf '%s\n' "$registry" | grep -Eqx '[][A-Za-z0-9.:-]+(/[a-z0-9._-]+)*'; then
+            echo "error: DCS_REGISTRY must be a host and a path, such as registry.example.com/kubernetes" >&2
+            exit 1
+          fi
+          host=$(echo "$registry" | cut -d/ -f1)
+          path=$(echo "$registry" | sed 's|^[^/]*||')
+          login=
+          if [ -f inside/login ]; then
+            login=$(tr -d '[:space:]' <inside/login)
+            if ! printf %s "$login" | base64 -d >/dev/null 2>&1 || ! printf %s "$login" | base64 -d | grep -q :; then
+              echo "error: the key auth of DCS_REGISTRY_LOGIN_SECRET must have USER:PASSWORD in base64" >&2
+              exit 1
+            fi
+            login="header.Authorization = \"Basic $login\""
+          fi
+          # A Cluster can have other authorities than its ClusterClass.
+          if [ -f inside/ca.crt ]; then (echo && cat inside/ca.crt) >>registry-ca.crt; fi
+          ca=
+          if grep -q '[^[:space:]]' registry-ca.crt; then ca='ca = "/etc/containerd/registry-ca.crt"'; fi
+          mkdir -p certs.d/_default "certs.d/$host"
+          all=certs.d/_default/hosts.toml
+          # A mirror is already in this file, and is asked first.
+          if ! grep -q '[^[:space:]]' registry-mirror; then echo "$ca" >"$all"; fi
+          chmod 600 "$all"
+          entry='[host."https://%s/v2%s"]\ncapabilities = ["pull", "resolve"]\noverride_path = true\n%s\n%s\n'
+          # shellcheck disable=SC2059
+          printf "$entry" "$host" "$path" "$ca" "$login" >>"$all"
+          # An image that is named after this registry already has the whole path.
+          # shellcheck disable=SC2059
+          printf "%s\n$entry" "$ca" "$host" "" "$ca" "$login" >"certs.d/$host/hosts.toml"
+      - path: /etc/containerd/inside/registry
+        permissions: "0644"
+        content: |2-
+          }${DCS_REGISTRY}
+${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
+      -
+        path: /etc/containerd/inside/login
+        permissions: "0600"
+        contentFrom:
+          secret:
+            key: auth
+            name: !!str }${DCS_REGISTRY_LOGIN_SECRET}
+${DCS_PROXY/${DCS_PROXY:=-}/
+      -
+        path: /etc/systemd/system/containerd.service.d/proxy.conf
+        permissions: "0644"
+        content: |
+          [Service]
+          EnvironmentFile=/etc/containerd/proxy.env
+      - path: /etc/containerd/proxy.env
+        permissions: "0600"
+        content: |
+          HTTP_PROXY=}${DCS_PROXY}${DCS_PROXY/${DCS_PROXY:=-}/
+          HTTPS_PROXY=}${DCS_PROXY}${DCS_PROXY/${DCS_PROXY:=-}/
+          NO_PROXY=}${DCS_PROXY/${DCS_PROXY:=-}/${SERVICE_CIDR:=10.96.0.0/12}}${DCS_PROXY/${DCS_PROXY:=-}/,}${DCS_PROXY/${DCS_PROXY:=-}/${DCS_NO_PROXY:=localhost}}
       preKubeadmCommands:
       - sh /etc/containerd/registry-setup.sh || exit 1
+${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+      - sh /etc/containerd/inside/setup.sh || exit 1}
+${DCS_PROXY/${DCS_PROXY:=-}/
+      - systemctl daemon-reload && systemctl try-restart containerd || exit 1}
+      postKubeadmCommands:
+      - chmod 600 /var/lib/kubelet/config.yaml
       joinConfiguration:
         patches:
           directory: /etc/kubernetes/patches

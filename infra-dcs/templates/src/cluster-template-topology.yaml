@@ -3,6 +3,7 @@
 # include cluster.yaml
   annotations:
     infrastructure.cluster.x-k8s.io/verify-kubelets: "true" # See the patch of this name in the ClusterClass.
+    infrastructure.cluster.x-k8s.io/hardened: "true" # See the patch `hardening`.
 spec:
   # include cluster-network.yaml
   topology:
@@ -25,9 +26,43 @@ spec:
         # include vrid.yaml
     - name: credentialsSecret
       value: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
-    # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
-    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/- name: identity}
-      ${DCS_IDENTITY/${DCS_IDENTITY:=-}/value: !!str }${DCS_IDENTITY}
+    # if DCS_IDENTITY
+    - name: identity # It replaces the Secret.
+      value: !!str ${DCS_IDENTITY}
+    # end
+    # if DCS_POD_SECURITY
+    - name: podSecurity
+      value: ${DCS_POD_SECURITY}
+    # end
+    # if DCS_OIDC_ISSUER
+    - name: oidc
+      value:
+        issuer: |2-
+          ${DCS_OIDC_ISSUER}
+        clientID: |2-
+          ${DCS_OIDC_CLIENT_ID:=kubernetes}
+        usernameClaim: |2-
+          ${DCS_OIDC_USERNAME_CLAIM:=email}
+        groupsClaim: |2-
+          ${DCS_OIDC_GROUPS_CLAIM:=groups}
+        ca: "${DCS_OIDC_CA_B64}"
+    # end
+    # if DCS_REGISTRY
+    - name: registry
+      value:
+        name: |2-
+          ${DCS_REGISTRY}
+        ca: "${DCS_REGISTRY_CA_B64}"
+        loginSecret: "${DCS_REGISTRY_LOGIN_SECRET}"
+    # end
+    # if DCS_PROXY
+    - name: proxy
+      value:
+        url: |2-
+          ${DCS_PROXY}
+        except: |2-
+          ${DCS_NO_PROXY:=localhost}
+    # end
     - name: vmTemplate
       value: |2-
         ${DCS_VM_TEMPLATE}

@@ -92,6 +92,8 @@ spec:
       openAPIV3Schema:
         type: string
         description: Name of the DCSClusterIdentity with the login for the site. It replaces credentialsSecret.
+  # include hardening/variables.yaml
+  # include registry/variables.yaml
   - name: vmTemplate
     required: true
     schema:
@@ -194,6 +196,8 @@ spec:
         path: /spec/template/spec/failureDomains
         valueFrom:
           variable: failureDomains
+  # include hardening/patches.yaml
+  # include registry/patches.yaml
   - name: verify-kubelets
     description: >-
       API servers verify the certificates of kubelets if the Cluster has this annotation. They cannot reach a kubelet with
@@ -201,10 +205,7 @@ spec:
     enabledIf: '{{ dig "cluster" "metadata" "annotations" "infrastructure.cluster.x-k8s.io/verify-kubelets" "" .builtin }}'
     definitions:
     - selector:
-        apiVersion: controlplane.cluster.x-k8s.io/v1beta2
-        kind: KubeadmControlPlaneTemplate
-        matchResources:
-          controlPlane: true
+        # include control-plane-selector.yaml
       jsonPatches:
       - op: add
         path: /spec/template/spec/kubeadmConfigSpec/clusterConfiguration/apiServer/extraArgs/-
@@ -285,7 +286,12 @@ spec:
     spec:
       # include renewal.yaml
       kubeadmConfigSpec:
+        # include node.yaml
+        # include node-commands.yaml
         # include control-plane-config.yaml
+          apiServer:
+            # include api-server-volumes.yaml
+            # include api-server-arguments.yaml
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate
@@ -313,7 +319,10 @@ metadata:
 spec:
   template:
     spec:
-      # include worker-config.yaml
+      # include node.yaml
+      # include node-commands.yaml
+      joinConfiguration:
+        # include kubelet.yaml
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSMachineTemplate

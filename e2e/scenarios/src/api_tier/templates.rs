@@ -12,12 +12,11 @@ use super::{Check, check, objects::NAMESPACE, published, server::Server, variabl
 use crate::{clusterctl, demo, manifests, process};
 
 /// Variables without a default.
-const VARIABLES: [(&str, &str); 7] = [
+const VARIABLES: [(&str, &str); 6] = [
     ("DCS_CONTROL_PLANE_HOST", "127.0.0.9"),
     ("DCS_DATASTORE_CLUSTER", "nodes"),
     ("DCS_FOLDER", "Hall #2"),
     ("DCS_PORT_GROUP", "310"),
-    ("DCS_SSH_KEY", r"ssh-ed25519 AAAA corp\user@laptop"),
     ("DCS_SWITCH", "kubernetes"),
     ("DCS_VM_TEMPLATE", "node"),
 ];
@@ -44,7 +43,7 @@ async fn requires_variables(toolchain: &Path, template: PathBuf) -> Result<()> {
     let mut generate = clusterctl::command(toolchain, &paths::run_dir("api"));
     generate.args(["generate", "cluster", "a", "--target-namespace=a", "--kubernetes-version=v1.36.3", "--from"]);
     let error = process::output(generate.arg(template), None).await.err().context("no variable is required")?;
-    let required = "[DCS_CONTROL_PLANE_HOST, DCS_FOLDER, DCS_PORT_GROUP, DCS_SSH_KEY, DCS_SWITCH, DCS_VM_TEMPLATE]";
+    let required = "[DCS_CONTROL_PLANE_HOST, DCS_FOLDER, DCS_PORT_GROUP, DCS_SWITCH, DCS_VM_TEMPLATE]";
     ensure!(error.to_string().contains(required), "{error}");
     Ok(())
 }

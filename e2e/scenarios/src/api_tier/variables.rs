@@ -28,6 +28,7 @@ const AT_SITE: &[&str] = &[
 /// Names of Kubernetes objects.
 const NAMES: &[&str] = &["1042", "010", "1e3", "0x1f", "true", "no", "y", "null", "2026-01-01"];
 const KEYS: &[&str] = &[r"ssh-ed25519 A+/= corp\user@laptop", r#"from="10.0.0.0/8,::1" ssh-rsa AAAA Jo's #2: ${a}"#];
+const URLS: &[&str] = &["https://[fd00::5]:5000/a'b&c%20#d"];
 const REPOSITORIES: &[&str] = &["10.0.0.5:5000", "[fd00::5]:5000/k8s", "1042"];
 
 /// The variables that are text, with values that they allow.
@@ -47,11 +48,21 @@ const TEXTS: &[(&str, &[&str])] = &[
     ("DCS_IDENTITY", NAMES),
     ("DCS_IMAGE_REPOSITORY", REPOSITORIES),
     ("DCS_NETWORK_PLUGIN", NAMES),
+    ("DCS_NO_PROXY", &["*.example.com,10.0.0.0/8", "::1"]),
+    ("DCS_OIDC_CA_B64", &["1234", "+/0="]),
+    ("DCS_OIDC_CLIENT_ID", AT_SITE),
+    ("DCS_OIDC_GROUPS_CLAIM", AT_SITE),
+    ("DCS_OIDC_ISSUER", URLS),
+    ("DCS_OIDC_USERNAME_CLAIM", AT_SITE),
+    ("DCS_POD_SECURITY", &["baseline"]),
     ("DCS_POOL_API_GROUP", NAMES),
     ("DCS_POOL_KIND", &["Null", "On"]),
     ("DCS_PORT_GROUP", AT_SITE),
+    ("DCS_PROXY", URLS),
+    ("DCS_REGISTRY", REPOSITORIES),
     ("DCS_REGISTRY_CA_B64", &["1234", "+/0="]),
-    ("DCS_REGISTRY_MIRROR", &["https://[fd00::5]:5000/a'b&c%20#d"]),
+    ("DCS_REGISTRY_LOGIN_SECRET", NAMES),
+    ("DCS_REGISTRY_MIRROR", URLS),
     ("DCS_SSH_KEY", KEYS),
     ("DCS_SWITCH", AT_SITE),
     ("DCS_VM_TEMPLATE", AT_SITE),

@@ -24,13 +24,15 @@ use crate::{
 };
 
 const HEALTH_CHECK: Kind = ("cluster.x-k8s.io", "v1beta2", "MachineHealthCheck");
+/// Memory guests pull no images, so nothing calls this address.
+const PROXY: &str = "http://127.0.0.1:3128";
 /// Timeout for what core Cluster API does after machines are available.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the replacement of a control plane machine and a worker.
 const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Creates four clusters at the same time. The first two are in one namespace, and the last one starts with the
-/// ClusterClass of the first release.
+/// ClusterClass of the first release, and then gets those of the last release and of today.
 pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     let provider = ipam::serve(environment.management.client.clone(), environment.site.share(), shapes[0].clone());
     tokio::select! {
@@ -45,7 +47,7 @@ async fn live(environment: &mut Environment, shapes: &[Shape], progress: &Progre
     create(environment, default, persistent, topology).await?;
     steps::available(environment, released, progress).await?;
     let before = steps::machines(environment, released).await?.iter().map(ResourceExt::name_any).collect();
-    let class = paths::workspace().join("infra-dcs/templates/clusterclass-dcs.yaml");
+    let class = paths::workspace().join("e2e/scenarios/manifests/released/clusterclass-dcs-2.yaml");
     steps::apply_as_user(environment, &class_objects(environment, released, &class).await?).await?;
     for shape in [default, persistent, topology] {
         steps::available(environment, shape, progress).await?;
@@ -62,6 +64,9 @@ async fn live(environment: &mut Environment, shapes: &[Shape], progress: &Progre
     ensure!(machine["bootMediaLayout"] == "ConfigDrive", "a machine has the spec {machine}");
     let daemon_sets = Kubectl::new(environment, topology).await?.run(&["get", "daemonsets", "-A"], None).await?;
     ensure!(!daemon_sets.contains("flannel"), "flannel is switched off, but runs:\n{daemon_sets}");
+    let files = spec(environment, topology, CONTROL_PLANE).await?["kubeadmConfigSpec"]["files"].to_string();
+    let has_proxy = files.contains(&format!(r"HTTPS_PROXY={PROXY}\nNO_PROXY=10.96.0.0/12,localhost"));
+    ensure!(has_proxy, "the files of {} are {files}", topology.name);
     for shape in [default, topology] {
         let spec = spec(environment, shape, DCS_CLUSTER).await?;
         let balancer = json!({"type": "internal", "vrid": 7, "host": shape.endpoint(), "port": 6443});
@@ -69,6 +74,7 @@ async fn live(environment: &mut Environment, shapes: &[Shape], progress: &Progre
         ensure!(settings == [&balancer, &json!({"enabled": true}), &json!([{"name": "compute-b"}])], "{spec}");
     }
     replaced(environment, released, &before, progress).await?;
+    update_class_without_rollout(environment, released).await?;
     for shape in shapes {
         check_control_plane(environment, shape, shape.name != released.name).await?;
         check_health_checks(environment, shape).await?;
@@ -116,7 +122,11 @@ async fn create(environment: &Environment, default: &Shape, persistent: &Shape, 
         (
             topology,
             Flavor::Topology,
-            [&infrastructure[..], &[("DCS_NETWORK_PLUGIN", "none"), ("DCS_IDENTITY", &topology.namespace)]].concat(),
+            [
+                &infrastructure[..],
+                &[("DCS_PROXY", PROXY), ("DCS_NETWORK_PLUGIN", "none"), ("DCS_IDENTITY", &topology.namespace)],
+            ]
+            .concat(),
         ),
     ] {
         let mut objects = flavor::render(environment, shape, flavor, &variables).await?;
@@ -146,6 +156,32 @@ async fn class_objects(environment: &Environment, shape: &Shape, file: &Path) ->
     let mut generate = crate::clusterctl::command(&environment.toolchain, &environment.dir);
     generate.args(["generate", "yaml", "--from"]).arg(file).envs(shape.variables()).env("NAMESPACE", &shape.namespace);
     manifests::documents(&process::output(&mut generate, None).await?)
+}
+
+/// Applies today's class, and checks that nothing changes for which machines would be replaced.
+async fn update_class_without_rollout(environment: &Environment, shape: &Shape) -> Result<()> {
+    let specs = async || {
+        let mut control_plane = spec(environment, shape, CONTROL_PLANE).await?;
+        let mut workers = spec(environment, shape, tree::MACHINE_DEPLOYMENT).await?;
+        let marks = [control_plane["machineTemplate"]["metadata"].take(), workers["template"]["metadata"].take()];
+        let is_marked = marks.iter().all(|metadata| metadata["labels"]["class"] == "updated");
+        anyhow::Ok((json!([control_plane, workers]), is_marked))
+    };
+    let (before, _) = specs().await?;
+    let class = paths::workspace().join("infra-dcs/templates/clusterclass-dcs.yaml");
+    let mut objects = class_objects(environment, shape, &class).await?;
+    // A label replaces no machine, and shows when core has applied the new class.
+    let class = objects.iter_mut().find(|object| object["kind"] == "ClusterClass").context("no ClusterClass")?;
+    class["spec"]["controlPlane"]["metadata"] = json!({"labels": {"class": "updated"}});
+    class["spec"]["workers"]["machineDeployments"][0]["metadata"] = json!({"labels": {"class": "updated"}});
+    steps::apply_as_user(environment, &objects).await?;
+    let after = wait::until(ROLLOUT_TIMEOUT, async || {
+        let (after, is_marked) = specs().await?;
+        Ok(if is_marked { Ok(after) } else { Err("core has not applied the class".to_owned()) })
+    })
+    .await?;
+    ensure!(before == after, "the new class changes {}", json_patch::diff(&before, &after));
+    Ok(())
 }
 
 /// Waits until other machines than these are available.
@@ -236,13 +272,14 @@ async fn check_flannel(environment: &Environment, shape: &Shape, network: &str, 
 }
 
 /// Checks the settings whose effect needs real nodes, or a year.
-async fn check_control_plane(environment: &Environment, shape: &Shape, verifies_kubelets: bool) -> Result<()> {
+async fn check_control_plane(environment: &Environment, shape: &Shape, is_new: bool) -> Result<()> {
     let spec = spec(environment, shape, CONTROL_PLANE).await?;
     ensure!(spec["rollout"]["before"]["certificatesExpiryDays"] == 90, "{} renews no certificates", shape.name);
     let get = ["get", "pods", "--namespace=kube-system", "--selector=component=kube-apiserver", "--output=yaml"];
     let pods = Kubectl::new(environment, shape).await?.run(&get, None).await?;
-    let flags = ["--encryption-provider-config=", "--kubelet-certificate-authority="].map(|flag| pods.contains(flag));
-    ensure!(flags == [true, verifies_kubelets], "the API servers of {} are\n{pods}", shape.name);
+    let flags = ["--encryption-provider-config=", "--kubelet-certificate-authority=", "--audit-log-path="]
+        .map(|flag| pods.contains(flag));
+    ensure!(flags == [true, is_new, is_new], "the API servers of {} are\n{pods}", shape.name);
     Ok(())
 }
 

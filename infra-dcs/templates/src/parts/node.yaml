@@ -1,9 +1,10 @@
 format: ${DCS_BOOT_FORMAT:=ignition}
+# if DCS_SSH_KEY
 users:
 - name: boot
   sudo: ALL=(ALL) NOPASSWD:ALL
-  # The first use of a variable decides whether it is required. This one is; its length is ${#DCS_SSH_KEY}
   sshAuthorizedKeys: ['${DCS_SSH_KEY//'/''}']
+# end
 ntp:
   servers: ${DCS_NTP_SERVERS:=[]}
   # `true` if the variable is set. Otherwise, the settings of the image remain.
@@ -26,5 +27,3 @@ files: # With Ignition, the bootstrap provider of Cluster API refuses files with
   permissions: "0644"
   content: |
     # include registry-setup.sh
-preKubeadmCommands:
-- sh /etc/containerd/registry-setup.sh || exit 1

@@ -1,0 +1,3 @@
+extraArgs:
+# include hardening/server.yaml
+- {name: terminated-pod-gc-threshold, value: "1000"}

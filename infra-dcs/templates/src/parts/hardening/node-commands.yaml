@@ -1,0 +1,1 @@
+- chmod 600 /var/lib/kubelet/config.yaml

@@ -1,0 +1,2 @@
+preKubeadmCommands:
+- sh /etc/containerd/registry-setup.sh || exit 1

@@ -1,0 +1,3 @@
+path: /etc/kubernetes/pki/oidc-ca.crt
+permissions: "0644"
+encoding: base64

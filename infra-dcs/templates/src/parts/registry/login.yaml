@@ -1,0 +1,5 @@
+path: /etc/containerd/inside/login
+permissions: "0600"
+contentFrom:
+  secret:
+    key: auth

@@ -1,0 +1,3 @@
+path: /etc/containerd/inside/registry
+permissions: "0644"
+content: {{ toJson .registry.name }}
