@@ -14,3 +14,4 @@ pub mod providers;
 pub mod released;
 pub mod repository;
 pub mod toolchain;
+pub mod unpacked;

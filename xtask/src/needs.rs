@@ -9,6 +9,8 @@ pub enum Need {
     Jq,
     /// For the health checks of Argo CD.
     Lua,
+    /// skopeo, and a container registry.
+    Registry,
     /// Flux's kustomize-controller.
     Flux,
     /// age, and the programs of etcd for the add-on.
@@ -33,6 +35,7 @@ impl Need {
         match self {
             Self::Jq => Some("jq"),
             Self::Lua => Some("lua5.1"),
+            Self::Registry => Some("skopeo"),
             Self::Backup => Some("age"),
             Self::Minio => Some("minio"),
             _ => None,

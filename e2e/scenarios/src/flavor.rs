@@ -49,13 +49,17 @@ pub async fn render(
     let mut objects = site_objects(shape, flavor)?;
     objects.extend(manifests::documents(&process::output(&mut generate, None).await?)?);
     if shape.network.guests != Guests::Memory {
-        // The pod network of sandbox guests does not start if this directory has another file.
-        let file = json!({"path": "/etc/cni/net.d/reserved", "content": "for the network plugin of the template"});
-        for files in kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array_mut()) {
-            files.push(file.clone());
-        }
+        switch_off_sandbox_network(&mut objects);
     }
     Ok(objects)
+}
+
+/// Leaves the network of pods to the template. That of sandbox guests does not start if its directory has another file.
+pub fn switch_off_sandbox_network(objects: &mut [Value]) {
+    let file = json!({"path": "/etc/cni/net.d/reserved", "content": "for the network plugin of the template"});
+    for files in kubeadm_configs(objects).filter_map(|config| config["files"].as_array_mut()) {
+        files.push(file.clone());
+    }
 }
 
 /// Returns the kubeadm configurations in the objects of a cluster, for changes.
@@ -72,7 +76,7 @@ pub fn kubeadm_configs(objects: &mut [Value]) -> impl Iterator<Item = &mut Value
 }
 
 /// Returns the objects that templates refer to. Each pool has three entries, and the first entry has a second NIC.
-fn site_objects(shape: &Shape, flavor: Flavor) -> Result<Vec<Value>> {
+pub fn site_objects(shape: &Shape, flavor: Flavor) -> Result<Vec<Value>> {
     let mut objects = Shape { workers: 1, ..shape.clone() }.objects()?;
     objects.retain(|object| ["Namespace", "Secret", POOL.2].iter().any(|kind| object["kind"] == *kind));
     let disk = json!({"slot": 0, "quantityGB": 10, "datastoreClusterName": "dsc-kubernetes", "path": DATA_PATH});

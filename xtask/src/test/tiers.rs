@@ -137,6 +137,10 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
     for need in Need::value_variants().iter().copied().filter(is_needed) {
         match need {
             Need::Jq | Need::Lua => need.program().map_or(Ok(()), |it| packages::ensure_for_test(it, progress))?,
+            Need::Registry => {
+                packages::ensure_for_test("skopeo", progress)?;
+                xtask::unpacked::registry(progress)?;
+            }
             Need::Flux => _ = toolchain::flux(progress)?,
             Need::Backup => {
                 packages::ensure_for_test("age", progress)?;

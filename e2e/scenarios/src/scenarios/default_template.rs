@@ -6,7 +6,13 @@ use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use xtask::progress::Progress;
 
-use super::{mirror::Mirror, pod_network, steps, workload};
+use super::{
+    hardening::{self, Issuer},
+    mirror::Mirror,
+    pod_network,
+    proxy::Proxy,
+    steps, workload,
+};
 use crate::{
     cluster::Shape,
     environment::Environment,
@@ -18,10 +24,18 @@ use crate::{
 const POD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Creates a cluster whose control plane boots with Ignition and whose worker boots with cloud-init. They get all images
-/// from a mirror, which replaces the registry in the settings of their image.
+/// through a proxy from a mirror, which replaces the registry in the settings of their image.
 pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Progress) -> Result<()> {
     let mirror = Mirror::start(environment.network).await?;
+    let proxy = Proxy::start(environment.network, mirror.host().to_owned()).await?;
+    let issuer = Issuer::start(environment.network).await?;
+    let registry = format!("{}/inside", mirror.host());
     let variables = [
+        ("DCS_OIDC_ISSUER", issuer.tls.url.as_str()),
+        ("DCS_OIDC_CA_B64", &issuer.tls.authority),
+        ("DCS_POD_SECURITY", "baseline"),
+        ("DCS_PROXY", &proxy.url),
+        ("DCS_REGISTRY", &registry),
         ("DCS_REGISTRY_MIRROR", mirror.url.as_str()),
         ("DCS_REGISTRY_CA_B64", &mirror.authority),
         ("POD_CIDR", "10.200.0.0/16"),
@@ -41,7 +55,10 @@ pub async fn run(environment: &mut Environment, shapes: &[Shape], progress: &Pro
             check_node(environment, shape, vm, &mirror).await?;
         }
         check_api_server(environment, shape, &control_plane).await?;
-        stage.done("flannel, mirror, sudo, encryption, certificates");
+        let clients = proxy.clients.lock().clone();
+        ensure!(clients.len() == 2, "the clients of the proxy are {clients:?}");
+        hardening::check(environment, shape, [&control_plane, &worker], &issuer).await?;
+        stage.done("flannel, mirror, proxy, sudo, encryption, certificates, hardening");
         invariants::hold(environment, shape).await?;
         steps::delete(environment, shape, progress).await?;
     }
@@ -58,7 +75,8 @@ async fn check_node(environment: &Environment, shape: &Shape, node: &str, mirror
     ensure!(networks.trim() == "10-flannel.conflist", "{node} has the networks {networks}");
 
     let hosts = run("grep '^.host[.]' /etc/containerd/certs.d/_default/hosts.toml").await?;
-    ensure!(hosts.trim() == format!("[host.\"{}\"]", mirror.url), "{node} pulls images from {hosts}");
+    let mirror_then_registry = format!("[host.\"{0}\"]\n[host.\"{0}/v2/inside\"]", mirror.url);
+    ensure!(hosts.trim() == mirror_then_registry, "{node} pulls images from {hosts}");
     // The image does not have the program.
     let rules = run("cat /etc/sudoers.d/*").await?;
     ensure!(rules.contains("boot ALL=(ALL) NOPASSWD:ALL\n"), "sudo on {node} has the rules\n{rules}");

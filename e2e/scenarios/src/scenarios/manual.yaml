@@ -49,6 +49,8 @@
     skip: The repository has no public URL.
 - page: docs/node-image.md
   skip: The build takes minutes. The scenarios with QEMU guests run it with `--soak`.
+- page: docs/air-gap.md
+  skip: The commands need real nodes and a registry. The scenario "without internet access" runs them.
 - page: docs/backup.md
   skip: The commands need real nodes. The scenarios in recovery/ run them.
 - page: docs/credentials.md

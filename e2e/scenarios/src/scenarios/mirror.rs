@@ -1,4 +1,4 @@
-//! A registry mirror with a private authority, in front of the registry of the simulated site.
+//! A registry mirror with a private authority, in front of the registry of the simulated site or of another HTTP server.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -18,7 +18,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::network::Network;
 
-const REGISTRY_PORT: u16 = 5000;
+/// Port of the registry of the simulated site.
+pub const REGISTRY_PORT: u16 = 5000;
 const ALGORITHM: EncryptionAlgorithm = EncryptionAlgorithm::EcdsaP256;
 
 /// A mirror, which runs until it is dropped.
@@ -33,6 +34,11 @@ pub struct Mirror {
 impl Mirror {
     /// Starts a mirror at the address of the site.
     pub async fn start(network: Network) -> Result<Self> {
+        Self::in_front_of(network, (network.site_address(), REGISTRY_PORT).into()).await
+    }
+
+    /// Adds TLS to a server, at the address of the site.
+    pub async fn in_front_of(network: Network, backend: SocketAddr) -> Result<Self> {
         let (address, now) = (network.site_address(), Timestamp::now());
         let ca = pki::generate_ca("mirror", ALGORITHM, pki::CA_DAYS, now)?;
         let addresses = &[address.into()];
@@ -53,20 +59,25 @@ impl Mirror {
         let listener = TcpListener::bind((address, 0)).await?;
         let url = format!("https://{}", listener.local_addr()?);
         let mut server = JoinSet::new();
-        server.spawn(forward(listener, Arc::new(config).into(), (address, REGISTRY_PORT).into()));
+        server.spawn(forward(listener, Arc::new(config).into(), backend));
         // 57 bytes are a line of 76 characters.
         let lines: Vec<_> = ca.certificate.as_bytes().chunks(57).map(|bytes| STANDARD.encode(bytes)).collect();
         Ok(Self { url, authority: lines.join("\n"), _server: server })
     }
+
+    /// Returns its address and port.
+    pub fn host(&self) -> &str {
+        self.url.trim_start_matches("https://")
+    }
 }
 
-async fn forward(listener: TcpListener, tls: TlsAcceptor, registry: SocketAddr) {
+async fn forward(listener: TcpListener, tls: TlsAcceptor, backend: SocketAddr) {
     let mut connections = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
         let handshake = tls.accept(client);
         // containerd reports errors.
         connections.spawn(async move {
-            tokio::io::copy_bidirectional(&mut handshake.await?, &mut TcpStream::connect(registry).await?).await
+            tokio::io::copy_bidirectional(&mut handshake.await?, &mut TcpStream::connect(backend).await?).await
         });
     }
 }

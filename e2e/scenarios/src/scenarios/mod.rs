@@ -1,5 +1,6 @@
 //! End-to-end scenarios. Each creates the clusters that it needs, and deletes them.
 
+mod air_gap;
 mod bad_input;
 mod clusterctl;
 mod crashes;
@@ -8,6 +9,7 @@ mod doctor;
 mod external;
 mod flavors;
 mod gitops;
+mod hardening;
 pub mod idle;
 mod in_place;
 mod ipam;
@@ -21,6 +23,7 @@ mod ownership;
 mod permissions;
 mod placement;
 pub mod pod_network;
+mod proxy;
 pub mod qemu;
 mod quorum;
 pub mod recovery;
@@ -106,6 +109,8 @@ enum Run {
     Conformance,
     /// Check the pod network and the security settings of the default template.
     DefaultTemplate,
+    /// Create, use and upgrade a cluster with the images of a private registry.
+    AirGap,
     /// Create a cluster from each flavor, and update the ClusterClass.
     Flavors,
     /// Scale workers and control plane up and down.
@@ -218,6 +223,11 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::Upgrade,
     },
     Scenario {
+        name: "a cluster is created and upgraded without internet access",
+        clusters: &[(58, 1, 1, BootFormat::Ignition)],
+        run: Run::AirGap,
+    },
+    Scenario {
         name: "scale workers 2 to 4 to 1 and control plane 1 to 3 to 1",
         clusters: &[(4, 1, 2, BootFormat::Ignition)],
         run: Run::Scale,
@@ -258,7 +268,7 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::CloudInit,
     },
     Scenario {
-        name: "the default template connects pods and encrypts Secrets",
+        name: "the default template connects pods and encrypts Secrets, and is hardened",
         clusters: &[(24, 1, 1, BootFormat::Ignition)],
         run: Run::DefaultTemplate,
     },
@@ -515,6 +525,7 @@ impl Scenario {
             Run::Rollout { .. } | Run::Rotation | Run::Year | Run::ExternalEtcd | Run::ExternalAuthority => {
                 guests == Guests::Sandbox
             }
+            Run::AirGap => guests == Guests::Sandbox,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             Run::Recovery | Run::RecoveryObstacles | Run::LostManagement | Run::RestoreOnNodeImage => {
                 guests == Guests::Sandbox
@@ -533,6 +544,7 @@ impl Scenario {
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
+            Run::AirGap => &[Need::Jq, Need::Registry, Need::NextKubernetes],
             Run::Upgrade => &[Need::NextKubernetes],
             Run::NodeImage | Run::PublishedOnNodeImage => &[Need::NodeImage],
             Run::RestoreOnNodeImage => &[Need::Backup, Need::NodeImage],
@@ -605,6 +617,7 @@ impl Scenario {
             Run::Lifecycle | Run::CloudInit => lifecycle::run(environment, shapes, progress).await?,
             Run::Conformance => lifecycle::conformance(environment, shapes, options, progress).await?,
             Run::DefaultTemplate => default_template::run(environment, shapes, progress).await?,
+            Run::AirGap => air_gap::run(environment, &shapes[0], progress).await?,
             Run::Flavors => flavors::run(environment, shapes, progress).await?,
             Run::Scale => lifecycle::scale(environment, shapes, progress).await?,
             Run::BadInput => bad_input::run(environment, shapes, progress).await?,

@@ -11,7 +11,7 @@ use kube::{
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-use super::{mirror::Mirror, pod_network, steps, workload::Kubectl};
+use super::{hardening, mirror::Mirror, pod_network, steps, workload::Kubectl};
 use crate::{
     cluster::Shape,
     environment::Environment,
@@ -74,7 +74,9 @@ pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progres
         let kept = [("the persistent disk has its data", &*format!("{file} grep kept file"))];
 
         expand_disk(environment, shape, &worker, &mut objects, progress).await?;
+        hardening::check_node_image(environment, shape, &worker).await?;
         reboot(environment, shape, &worker, progress).await?;
+        hardening::check_shutdown(environment, shape, &worker).await?;
         pod_network::check(environment, shape, [&control_plane, &worker], TIMEOUT, progress).await?;
         let once =
             [("the CD is not needed again", "! blkid -p /dev/sr0 && ! journalctl -b -u boot-medium | grep Applied")];

@@ -1,6 +1,7 @@
-//! A user who runs the commands of the manual for backups, restores, rotations and teams.
+//! A user who runs the commands of the manual for backups, restores, rotations, teams and sites without internet access.
 
 use std::{
+    collections::BTreeMap,
     env, fs,
     os::unix::fs::symlink,
     path::PathBuf,
@@ -20,13 +21,16 @@ use crate::{
     wait,
 };
 
-const PAGES: [&str; 4] = ["docs/backup.md", "docs/runbooks.md", "docs/credentials.md", "docs/teams.md"];
+const PAGES: [&str; 5] =
+    ["docs/backup.md", "docs/runbooks.md", "docs/credentials.md", "docs/teams.md", "docs/air-gap.md"];
 
 pub struct User<'a> {
     pub shape: Shape,
     pub progress: &'a Progress,
     /// What the user replaces in the commands.
     pub values: Vec<(&'static str, String)>,
+    /// Variables that the user has exported.
+    pub variables: BTreeMap<&'static str, String>,
     /// Timeout for the commands of a block.
     pub timeout: Duration,
     /// The working directory of the commands.
@@ -45,7 +49,14 @@ impl<'a> User<'a> {
             ("backup-s3", format!("{}-backup-s3", shape.name)),
             ("target/releases", environment.dir.join("releases").display().to_string()),
         ];
-        Ok(Self { shape: shape.clone(), progress, values, timeout: Duration::from_secs(900), dir })
+        Ok(Self {
+            shape: shape.clone(),
+            progress,
+            values,
+            variables: BTreeMap::new(),
+            timeout: Duration::from_secs(900),
+            dir,
+        })
     }
 
     /// Installs the add-on, unless an earlier scenario has.
@@ -95,6 +106,7 @@ impl<'a> User<'a> {
         bash.args(["-c", &script]).current_dir(&self.dir).env("KUBECONFIG", self.dir.join("kubeconfig"));
         bash.env("PATH", env::join_paths(programs.into_iter().chain(env::split_paths(&path)))?);
         bash.env("HOME", &self.dir).env("XDG_CONFIG_HOME", &self.dir).env("CLUSTERCTL_DISABLE_VERSIONCHECK", "true");
+        bash.envs(&self.variables);
         let mut process = Process::start("bash", &mut bash, &self.dir)?;
         let status = wait::until(self.timeout, async || {
             environment.check_processes()?;

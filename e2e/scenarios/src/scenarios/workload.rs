@@ -16,7 +16,7 @@ use crate::{cluster::Shape, environment::Environment, network::Guests, process};
 
 /// A Deployment whose pods run on different nodes if possible, and a Service. The site's registry has the image in every
 /// repository.
-const WEB: &str = r"
+pub const WEB: &str = r"
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web, namespace: default}

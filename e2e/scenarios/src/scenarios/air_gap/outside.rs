@@ -1,0 +1,63 @@
+//! What the manual builds and downloads outside the gap. The registry of the simulated site stands for the internet.
+
+use std::{fs, os::unix::fs::symlink};
+
+use anyhow::Result;
+use regex::Regex;
+use serde_json::json;
+use xtask::{providers::RELEASED, repository, toolchain};
+
+use crate::{
+    environment::Environment,
+    scenarios::{mirror::REGISTRY_PORT, upgrade, user::User, workload},
+};
+
+/// Images of the management cluster that are not built here. Its managers run as processes, so any image stands in.
+const CORE: &str = "registry.k8s.io/cluster-api/cluster-api-controller";
+const CERT_MANAGER: &str = "quay.io/jetstack/cert-manager-controller";
+
+/// Provides the release, both versions of kubeadm and the workload in the user's directory.
+pub async fn provide(environment: &mut Environment, user: &User<'_>, registry: &str) -> Result<()> {
+    let public = format!("{}:{REGISTRY_PORT}", environment.network.site_address());
+    let hosts = ["registry.k8s.io", "ghcr.io"].map(|host| (host, public.clone()));
+    let stand_ins = [CORE, CERT_MANAGER].map(|image| (image, format!("{public}/pause")));
+    let redirect = |(prefix, location): &(&str, String)| {
+        format!("[[registry]]\nprefix = \"{prefix}\"\nlocation = \"{location}\"\ninsecure = true\n")
+    };
+    let settings = user.dir.join(".config/containers");
+    fs::create_dir_all(&settings)?;
+    fs::write(settings.join("registries.conf"), hosts.iter().chain(&stand_ins).map(redirect).collect::<String>())?;
+
+    let release = user.dir.join("target/releases");
+    let providers = RELEASED.into_iter().map(|provider| Ok((provider, provider.version()?)));
+    let providers: Vec<_> = providers.collect::<Result<_>>()?;
+    repository::write(&release, &providers, registry, &environment.toolchain.join("kubectl"))?;
+    let mut copies = vec!["mkdir target/releases/images && cd target/releases/images".to_owned()];
+    for (provider, version) in providers {
+        let names = provider.images.iter().map(|(name, _)| *name).chain(provider.load_balancer_image);
+        copies.extend(names.map(|name| format!("skopeo copy --quiet docker://{CORE} oci:{name}-{version}:{version}")));
+    }
+    user.run(environment, &copies.join("\n")).await?;
+
+    let core_version = toolchain::version_of("cluster-api")?;
+    let core = format!("repository/cluster-api/{core_version}");
+    fs::create_dir_all(release.join(&core))?;
+    // Upstream's source names an image for development, and its release the published one.
+    let development_image = Regex::new(r"\S+/cluster-api-controller:\S+")?;
+    for file in ["core-components.yaml", "metadata.yaml"] {
+        let text = fs::read_to_string(environment.dir.join("releases").join(&core).join(file))?;
+        let text = development_image.replace(&text, format!("{CORE}:{core_version}"));
+        fs::write(release.join(&core).join(file), text.as_bytes())?;
+    }
+    let cert_manager = release.join("cert-manager/v1.21.1");
+    let pod = json!({"spec": {"containers": [{"name": "controller", "image": format!("{CERT_MANAGER}:v1.21.1")}]}});
+    let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"template": pod}});
+    fs::create_dir_all(&cert_manager)?;
+    fs::write(cert_manager.join("cert-manager.yaml"), deployment.to_string())?;
+
+    let next = (upgrade::next_version()?, toolchain::next_kubernetes(user.progress)?);
+    for (version, programs) in [(user.shape.version.clone(), environment.toolchain.clone()), next] {
+        symlink(programs.join("kubeadm"), user.dir.join(format!("kubeadm-{version}")))?;
+    }
+    Ok(fs::write(user.dir.join("app.yaml"), workload::WEB)?)
+}

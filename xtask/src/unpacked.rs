@@ -1,0 +1,38 @@
+//! Debian packages that are extracted into the cache, because their installation would start services on this machine.
+
+use std::{fs, path::PathBuf, process::Command};
+
+use anyhow::{Context, Result};
+use sha2::{Digest, Sha256};
+
+use crate::{command, paths, progress::Progress};
+
+/// Returns the path of the container registry of the Distribution project.
+pub fn registry(progress: &Progress) -> Result<PathBuf> {
+    Ok(root("registry", "docker-registry", progress)?.join("usr/bin/docker-registry"))
+}
+
+/// Returns a directory with the files of packages, which are separated by spaces. Downloads them if it does not exist.
+pub fn root(name: &str, packages: &str, progress: &Progress) -> Result<PathBuf> {
+    let key: String = Sha256::digest(packages).iter().take(6).map(|byte| format!("{byte:02x}")).collect();
+    let folder = paths::cache().join(format!("{name}-{key}"));
+    if folder.is_dir() {
+        return Ok(folder);
+    }
+    let part = paths::cache().join(format!(".{name}.part"));
+    if part.exists() {
+        fs::remove_dir_all(&part)?;
+    }
+    fs::create_dir_all(&part).with_context(|| format!("cannot create {}", part.display()))?;
+    let stage = progress.stage(name);
+    // Without package lists, as in a new container, the first download fails.
+    let download = format!(
+        "(apt-get download {packages} || (apt-get update && apt-get download {packages})) \
+         && for package in *.deb; do dpkg-deb -x \"$package\" . || exit 1; done"
+    );
+    command::run(Command::new("sh").args(["-c", &download]).current_dir(&part), &stage)
+        .with_context(|| format!("cannot download {name} from Debian's packages"))?;
+    fs::rename(&part, &folder)?;
+    stage.done("");
+    Ok(folder)
+}
