@@ -7,6 +7,7 @@ mod disks;
 mod ignition;
 mod network;
 mod shell;
+mod shutdown;
 #[cfg(test)]
 mod tests;
 mod virtual_address;
@@ -248,6 +249,10 @@ fn additions(input: &Input<'_>, nics: &[network::Nic]) -> Vec<Addition> {
     if let Some(encryption) = input.encryption {
         files.push(Addition::at(ENCRYPTION_PATH, encryption, 0o600));
     }
-    files.extend(input.load_balancer.into_iter().flat_map(virtual_address::files));
+    // Only control plane machines have one.
+    if let Some(balancer) = input.load_balancer {
+        files.extend(virtual_address::files(balancer));
+        files.extend(shutdown::files());
+    }
     files
 }

@@ -1,4 +1,5 @@
 mod scripts;
+mod shutdown;
 
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
