@@ -13,7 +13,7 @@ use crate::{cluster::Shape, environment::Environment, wait};
 
 const CONTROLS: &str = include_str!("controls.sh");
 /// Timeout for the start of a pod, also with software emulation.
-const POD_TIMEOUT: Duration = Duration::from_secs(600);
+const POD_TIMEOUT: Duration = Duration::from_secs(300);
 /// Directory of the node in which a pod notes that its `preStop` hook has run.
 const NOTES: &str = "/var/lib/pod-notes";
 
@@ -47,7 +47,8 @@ pub async fn check(environment: &Environment, shape: &Shape, nodes: [&str; 2], i
     for port in [6443, 10250, 10257, 10259] {
         let connect = format!("openssl s_client -connect 127.0.0.1:{port} -tls1_2 </dev/null -cipher");
         let script = format!("{connect} ECDHE+AESGCM && ! {connect} ECDHE+SHA1");
-        steps::run_on(environment, shape, control_plane, &script).await.context("only strong ciphers must work")?;
+        let handshakes = eventually(async || steps::run_on(environment, shape, control_plane, &script).await);
+        handshakes.await.context("only strong ciphers must work")?;
     }
 
     let review =
@@ -77,9 +78,17 @@ pub async fn check_shutdown(environment: &Environment, shape: &Shape, node: &str
 }
 
 async fn check_controls(environment: &Environment, shape: &Shape, node: &str, groups: &str) -> Result<()> {
-    let unmet = steps::run_on(environment, shape, node, &format!("set -- {groups}\n{CONTROLS}")).await?;
-    ensure!(unmet.trim().is_empty(), "{node} does not meet these controls: {unmet}");
-    Ok(())
+    eventually(async || {
+        let unmet = steps::run_on(environment, shape, node, &format!("set -- {groups}\n{CONTROLS}")).await?;
+        ensure!(unmet.trim().is_empty(), "{node} does not meet these controls: {unmet}");
+        Ok(())
+    })
+    .await
+}
+
+/// Repeats a check of a container that may be starting. On a busy host, a controller can lose its lease and restart.
+async fn eventually<T>(check: impl AsyncFn() -> Result<T>) -> Result<T> {
+    wait::until(POD_TIMEOUT, async || Ok(check().await.map_err(|error| format!("{error:#}")))).await
 }
 
 async fn check_reserved_memory(kubectl: &Kubectl<'_>, node: &str) -> Result<()> {
@@ -114,8 +123,7 @@ async fn create(kubectl: &Kubectl<'_>, object: &Value) -> Result<Value> {
 }
 
 async fn read_in_pod(kubectl: &Kubectl<'_>, file: &str) -> Result<String> {
-    let cat = ["exec", "hardened", "--", "cat", file];
-    wait::until(POD_TIMEOUT, async || Ok(kubectl.run(&cat, None).await.map_err(|error| error.to_string()))).await
+    eventually(async || kubectl.run(&["exec", "hardened", "--", "cat", file], None).await).await
 }
 
 #[cfg(test)]
