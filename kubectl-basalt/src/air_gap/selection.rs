@@ -56,7 +56,8 @@ pub async fn plan(selection: &ImageSelection) -> Result<Plan> {
 }
 
 fn read(file: &Path) -> Result<Vec<Value>> {
-    let objects = images::parse(&fs::read_to_string(file)?)?;
+    let objects = images::parse(&fs::read_to_string(file)?)
+        .context("it is not valid YAML; if it is a template, use the output of `clusterctl generate`")?;
     ensure!(!objects.is_empty(), "it has no Kubernetes objects");
     Ok(objects)
 }
