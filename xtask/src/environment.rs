@@ -53,6 +53,13 @@ impl Prepared {
         Ok(())
     }
 
+    /// Returns a command that adds a container image to the registry of the guests. The caller adds its content.
+    pub fn add_image(&self, name: &str) -> Command {
+        let mut add = Command::new(self.binaries.join("basalt-dcs-simulator"));
+        add.args(["image", "add", name, "--cache"]).arg(&self.images);
+        add
+    }
+
     /// Returns a command that serves the container images of the guests, and prints its URL.
     pub fn registry(&self) -> Command {
         let mut serve = Command::new(self.binaries.join("basalt-dcs-simulator"));

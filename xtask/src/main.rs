@@ -1,5 +1,6 @@
 //! `cargo xtask`: commands for development, tests and the demo.
 
+mod add_ons;
 mod bench;
 mod clean;
 mod demo;

@@ -13,6 +13,8 @@ pub enum Need {
     Registry,
     /// Flux's kustomize-controller.
     Flux,
+    /// The images of the optional add-ons of the cluster templates.
+    AddOns,
     /// age, and the programs of etcd for the add-on.
     Backup,
     /// An S3 server, of which Debian has no package.

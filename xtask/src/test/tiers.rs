@@ -142,6 +142,7 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
                 xtask::unpacked::registry(progress)?;
             }
             Need::Flux => _ = toolchain::flux(progress)?,
+            Need::AddOns => crate::add_ons::prepare(prepared, progress)?,
             Need::Backup => {
                 packages::ensure_for_test("age", progress)?;
                 environment::build_backup(Build::Debug, progress)?;

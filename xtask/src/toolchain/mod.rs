@@ -165,6 +165,20 @@ const FLUX: Module = Module {
     ..IGNITION
 };
 
+/// The optional add-ons of the cluster templates. Each program has the name of its image.
+const ADD_ONS: Module = Module {
+    folder: "add-ons",
+    versioned_by: "go.universe.tf/metallb",
+    tags: SHARED_TAG,
+    binaries: &[
+        ("controller", "go.universe.tf/metallb/controller"),
+        ("speaker", "go.universe.tf/metallb/speaker"),
+        ("local-path-provisioner", "github.com/rancher/local-path-provisioner"),
+        ("kube-network-policies", "sigs.k8s.io/kube-network-policies/cmd"),
+    ],
+    ..IGNITION
+};
+
 /// Binaries of a management cluster.
 const MANAGEMENT: &[&str] =
     &["etcd", "kubectl", "kube-apiserver", "kube-controller-manager", "capi-manager", "clusterctl"];
@@ -337,8 +351,10 @@ pub fn version_of(folder: &str) -> Result<String> {
 }
 
 fn module(folder: &str) -> Result<&'static Module> {
-    let module =
-        MODULES.iter().chain([&PREVIOUS_KUBERNETES, &NEXT_KUBERNETES, &FLUX]).find(|module| module.folder == folder);
+    let module = MODULES
+        .iter()
+        .chain([&PREVIOUS_KUBERNETES, &NEXT_KUBERNETES, &FLUX, &ADD_ONS])
+        .find(|module| module.folder == folder);
     module.with_context(|| format!("{folder} is not pinned under e2e/toolchain"))
 }
 

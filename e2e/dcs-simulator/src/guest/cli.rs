@@ -68,6 +68,8 @@ pub enum GuestCommand {
 pub enum ImageCommand {
     /// Build the guest image and its container images if necessary, and print their directory
     Build(image::BuildArgs),
+    /// Add a container image to the registry of the guest image
+    Add(image::further::AddArgs),
     /// Build only the Debian base of the guest image, which needs no programs of Kubernetes
     Base {
         /// Directory for built images, as for `image build`
@@ -89,6 +91,7 @@ pub enum ImageCommand {
 pub fn run(command: GuestCommand) -> Result<()> {
     match command {
         GuestCommand::Image { command: ImageCommand::Build(args) } => println!("{}", image::build(&args)?.display()),
+        GuestCommand::Image { command: ImageCommand::Add(args) } => image::further::add(&args)?,
         GuestCommand::Image { command: ImageCommand::Base { cache, mirror } } => {
             println!("{}", image::ensure_base(&cache, mirror.as_deref())?.display());
         }

@@ -29,7 +29,6 @@ pub fn create(store: &Path, root: &Path, bin: &Path, kubernetes: &[(String, &Pat
     let etcd = |server: &Path| {
         Layer::with_accounts().file("usr/local/bin/etcd", server).file("usr/local/bin/etcdctl", bin.join("etcdctl"))
     };
-    // The registry takes the first image that has a tag.
     for server in kubernetes.iter().skip(1).map(|(_, bin)| bin.join("etcd")).filter(|server| server.exists()) {
         let printed = super::output(Command::new(&server).arg("--version"))?;
         let version = printed.lines().find_map(|line| line.strip_prefix("etcd Version: "));

@@ -23,6 +23,7 @@ use aws_lc_rs::digest;
 use serde::{Deserialize, Serialize};
 
 mod containers;
+pub mod further;
 mod programs;
 mod root;
 pub mod store;

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result};
 use oci_image::{Blobs, Compression, Image, Layer};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 /// An image in the index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,13 +51,32 @@ impl Writer {
         Ok(Self { dir: dir.to_owned(), blobs, images: Vec::new() })
     }
 
+    /// Opens a directory that has images.
+    pub fn open(dir: &Path) -> Result<Self> {
+        Ok(Self { images: index(dir)?, ..Self::new(dir)? })
+    }
+
     /// Adds an image with one layer.
     pub fn add(&mut self, name: &str, version: Option<&str>, entrypoint: &[&str], layer: Layer) -> Result<()> {
-        let config = json!({
+        self.add_configured(name, version, Map::from_iter([("Entrypoint".to_owned(), json!(entrypoint))]), layer)
+    }
+
+    /// Adds an image with these fields in its configuration. It replaces one with the same name and version.
+    pub fn add_configured(
+        &mut self,
+        name: &str,
+        version: Option<&str>,
+        fields: Map<String, Value>,
+        layer: Layer,
+    ) -> Result<()> {
+        let mut config = json!({
             "Env": ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
-            "Entrypoint": entrypoint,
             "WorkingDir": "/",
         });
+        for (field, value) in fields {
+            config[field] = value;
+        }
+        self.images.retain(|image| image.name != name || image.version.as_deref() != version);
         let image = Image { architecture: "amd64", config, layer, compression: Compression::None };
         let manifest = image.write(&self.blobs).with_context(|| format!("cannot write image {name}"))?;
         self.images.push(StoredImage {
@@ -69,7 +88,9 @@ impl Writer {
     }
 
     /// Writes the index.
-    pub fn finish(self) -> Result<()> {
+    pub fn finish(mut self) -> Result<()> {
+        // The registry takes the first image that has a tag.
+        self.images.sort_by_key(|image| image.version.is_none());
         fs::write(self.dir.join("images.json"), serde_json::to_vec_pretty(&self.images)?)?;
         Ok(())
     }
