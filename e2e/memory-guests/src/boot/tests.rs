@@ -111,7 +111,7 @@ fn rendered_in(layout: BootMediaLayout, format: &str, instance: &str, run: Kubea
         machine: "c1-cp-x7k2p",
         instance,
         hostname: "node-1",
-        failure_domain: "zone-a",
+        labels: &controller::NodeLabels::default(),
         network: &network,
         nics: &[nic(0), nic(1)],
         disks: &disks,

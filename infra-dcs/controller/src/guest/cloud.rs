@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use ignition::{contains_token, data_url, replace_tokens, yaml};
 use serde_json::{Value, json};
 
-use super::{Addition, Changes, DISK_SETUP_PATH, NODE_ADDRESS_PATH, RenderError, advertise_address};
+use super::{Addition, Changes, DISK_SETUP_PATH, NODE_ADDRESS_PATH, RenderError};
 
 /// First lines of a cloud-config document: the format, and before it the marker of a Jinja template.
 const HEADER: &str = "#cloud-config\n";
@@ -99,15 +99,13 @@ fn change_file(file: &mut Value, changes: &Changes<'_>) -> Result<(), RenderErro
     let path = file["path"].as_str().unwrap_or_default().to_owned();
     let broken = |source| RenderError::Placeholder(ignition::PlaceholderError { path: path.clone(), source });
     let Some(text) = text_of(file).map_err(broken)? else { return Ok(()) };
-    let mut changed = replace_tokens(&text, changes.tokens);
+    let changed = replace_tokens(&text, changes.tokens);
     if let Some(replaced) = &changed
         && let Some((token, _)) = changes.tokens.iter().find(|(token, _)| contains_token(replaced, token))
     {
         return Err(RenderError::PlaceholderLeft { path, token });
     }
-    if let Some(address) = changes.advertised.filter(|_| advertise_address::PATHS.contains(&path.as_str())) {
-        changed = Some(advertise_address::set(changed.as_ref().unwrap_or(&text), address));
-    }
+    let changed = changes.of_kubeadm(&path, changed.as_ref().unwrap_or(&text)).or(changed);
     let Some(changed) = changed else { return Ok(()) };
     file["content"] = match packing(file) {
         Some(gzip) => {

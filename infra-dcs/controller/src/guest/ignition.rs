@@ -5,7 +5,7 @@ use ignition::{
     v3::{Config, Dropin, File, Owner, Unit},
 };
 
-use super::{Changes, RenderError, advertise_address};
+use super::{Changes, RenderError};
 
 /// Unit in which the kubeadm bootstrap provider runs kubeadm and the commands of the user.
 const KUBEADM_UNIT: &str = "kubeadm.service";
@@ -21,8 +21,8 @@ pub(super) fn complete(value: &[u8], changes: &Changes<'_>) -> Result<Vec<u8>, R
         if let Some((token, _)) = changes.tokens.iter().find(|(token, _)| contains_token(&text, token)) {
             return Err(RenderError::PlaceholderLeft { path: file.path.clone(), token });
         }
-        if let Some(address) = changes.advertised.filter(|_| advertise_address::PATHS.contains(&file.path.as_str())) {
-            file.contents = File::new("", advertise_address::set(&text, address).as_bytes(), 0).contents;
+        if let Some(changed) = changes.of_kubeadm(&file.path, &text) {
+            file.contents = File::new("", changed.as_bytes(), 0).contents;
         }
     }
     let mut added = Config::new();

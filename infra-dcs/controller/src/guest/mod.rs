@@ -6,6 +6,7 @@ mod cloud;
 mod disks;
 mod ignition;
 mod network;
+mod node_labels;
 mod shell;
 mod shutdown;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use std::net::IpAddr;
 
 use dcs_proto::v1;
 pub use kubeadm::encryption::PATH as ENCRYPTION_PATH;
+pub use node_labels::NodeLabels;
 use zeroize::Zeroizing;
 
 use crate::api::{
@@ -109,8 +111,8 @@ pub struct Input<'a> {
     pub instance: &'a str,
     /// Host name of the guest.
     pub hostname: &'a str,
-    /// Name of the failure domain; empty without one.
-    pub failure_domain: &'a str,
+    /// Labels of the node.
+    pub labels: &'a NodeLabels,
     /// The claimed pool entry.
     pub network: &'a NetworkConfig,
     /// NICs of the VM.
@@ -166,9 +168,22 @@ struct Changes<'a> {
     tokens: &'a [(&'static str, &'a str)],
     /// Address that a control plane machine advertises, if kubeadm could choose another.
     advertised: Option<&'a str>,
+    labels: &'a NodeLabels,
 }
 
 impl Changes<'_> {
+    /// Returns the new text of a file, if it is a configuration of kubeadm that changes.
+    fn of_kubeadm(&self, path: &str, text: &str) -> Option<String> {
+        if !advertise_address::PATHS.contains(&path) {
+            return None;
+        }
+        let mut changed = self.labels.add_to(text);
+        if let Some(address) = self.advertised {
+            changed = advertise_address::set(&changed, address);
+        }
+        (changed != text).then_some(changed)
+    }
+
     fn has_disks(&self) -> bool {
         self.files.iter().any(|file| file.path == DISK_SETUP_PATH)
     }
@@ -179,11 +194,12 @@ pub fn render(input: &Input<'_>) -> Result<BootData, RenderError> {
     let nics = network::nics(input.network, input.nics)?;
     let provider_id = provider_id(input.machine);
     let ip = input.network.ip.as_deref().unwrap_or_default();
-    let zone = label_value(input.failure_domain);
+    let zone = input.labels.zone_value();
     let changes = Changes {
         files: additions(input, &nics),
-        tokens: &[("PROVIDER_ID", &provider_id), ("NODE_IP", ip), ("FAILURE_DOMAIN_LABEL", &zone)],
+        tokens: &[("PROVIDER_ID", &provider_id), ("NODE_IP", ip), (node_labels::ZONE_TOKEN, &zone)],
         advertised: (nics.len() > 1).then_some(ip),
+        labels: input.labels,
     };
     let (user_data, network_data) = match input.format {
         Format::Ignition => (ignition::complete(input.value, &changes)?, Vec::new()),
@@ -205,17 +221,6 @@ pub fn encryption_file(format: Format, value: &[u8]) -> Option<Zeroizing<String>
     };
     let text = texts.into_iter().rfind(|(path, _)| path == ENCRYPTION_PATH).map(|(_, text)| text);
     has_file.then(|| Zeroizing::new(text.unwrap_or_default()))
-}
-
-/// Returns the name of a failure domain as the value of a label. Other names become a hash, so that they remain different.
-fn label_value(name: &str) -> String {
-    let is_inner = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
-    let is_trimmed = name.trim_matches(['-', '_', '.']) == name;
-    if name.len() <= 63 && name.chars().all(is_inner) && is_trimmed {
-        return name.to_owned();
-    }
-    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
-    format!("zone-{}", hex::encode(&hash.as_ref()[..4]))
 }
 
 /// Returns the provider ID of a machine. The kubelet sets the same ID on the Node.

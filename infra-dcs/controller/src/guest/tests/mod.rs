@@ -63,7 +63,7 @@ fn render_with(
         machine: "c1-cp-x7k2p",
         instance: "0b7c1f0e-8d2f-4a39-9c1a-2f6d3b5a9e10",
         hostname: "node-1",
-        failure_domain: "zone-a",
+        labels: &NodeLabels::default(),
         network: &network,
         nics: &attached(),
         disks: &disks,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crypto::pki::{self, EncryptionAlgorithm};
-use dcs_proto::v1;
+use dcs_proto::{MachineError, v1};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kubeadm::pki::Purpose;
@@ -16,12 +16,13 @@ use crate::{
         disks::{data_disks, declared, readiness},
         machine::{
             MachineContext, MachineReconciler,
-            decide::{Blocked, blocked},
+            decide::{Blocked, blocked, blocked_by_error},
             load_balancer, media, status,
         },
     },
-    guest::{self, Format, KubeletCertificate, RenderError},
+    guest::{self, Format, KubeletCertificate, NodeLabels, RenderError},
     records::machine::{Attempt, Media},
+    site::Site,
 };
 
 impl MachineReconciler {
@@ -30,6 +31,7 @@ impl MachineReconciler {
     pub(super) async fn boot_data(
         &self,
         context: &MachineContext,
+        site: &Site,
         attempt: &Attempt,
         vm: &v1::Machine,
     ) -> Result<Result<(guest::BootData, Media), Blocked>, ReconcileError> {
@@ -86,12 +88,16 @@ impl MachineReconciler {
         });
         let balancer =
             balancer.cloned().map(|spec| LoadBalancer { image: spec.image.or(load_balancer_image.clone()), ..spec });
+        let labels = match node_labels(context, site, format, value).await {
+            Ok(labels) => labels,
+            Err(error) => return Ok(Err(blocked_by_error(condition_types::MEDIA, "reading the zone", &error))),
+        };
         let disks = boot_disks(context, vm);
         let rendered = guest::render(&guest::Input {
             machine: &context.key.name,
             instance: &attempt.id,
             hostname: &hostname,
-            failure_domain: context.failure_domain().unwrap_or_default(),
+            labels: &labels,
             network: &network,
             nics: &vm.nics,
             disks: &disks,
@@ -121,6 +127,32 @@ impl MachineReconciler {
 
 pub(super) fn format_of(bootstrap: &Secret) -> Result<Format, RenderError> {
     Format::parse(secrets::value(bootstrap, "format").and_then(|format| std::str::from_utf8(format).ok()))
+}
+
+/// Returns the labels of the node, or none if the boot data does not request them.
+async fn node_labels(
+    context: &MachineContext,
+    site: &Site,
+    format: Format,
+    value: &[u8],
+) -> Result<NodeLabels, MachineError> {
+    let Some(placement) = context.record.placement.as_ref().filter(|_| NodeLabels::are_requested(format, value)) else {
+        return Ok(NodeLabels::default());
+    };
+    let zone = if let Some(name) = context.failure_domain() {
+        name.to_owned()
+    } else {
+        let clusters = site.compute_clusters().await?;
+        let found = clusters.into_iter().find(|cluster| cluster.urn == placement.compute_cluster);
+        found.map_or_else(|| placement.compute_cluster.clone(), |cluster| cluster.name)
+    };
+    // A URN has the form `urn:sites:SITE:vms:VM`.
+    let region = context.vm_urn().split(':').nth(2).unwrap_or_default().to_owned();
+    let network = context.record.network.as_ref();
+    let keeps_name = network.is_some_and(|network| network.hostname.is_some() || network.machine_name.is_some());
+    let entry = context.pool.as_deref().zip(context.record.ip());
+    let has_disks = entry.is_some_and(|(pool, ip)| !declared(pool, ip).is_empty());
+    Ok(NodeLabels { zone, region, is_persistent: keeps_name && has_disks })
 }
 
 /// Returns the disks of the `DCSMachine` and of its pool entry, as the VM has them.

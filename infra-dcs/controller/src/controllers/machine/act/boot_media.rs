@@ -32,7 +32,7 @@ impl MachineReconciler {
                 "the record has no placement or attempt for the boot medium",
             ));
         };
-        let (data, content) = match self.boot_data(context, attempt, vm).await? {
+        let (data, content) = match self.boot_data(context, site, attempt, vm).await? {
             Ok(data) => data,
             Err(blocked) => return Ok(Some(blocked)),
         };
