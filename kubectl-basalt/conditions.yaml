@@ -369,7 +369,7 @@ DCSMachine:
     IPConflict:
       waits: user
       cause: Another VM, machine or load balancer already has the IP address.
-      cure: Remove or change the address in the pool, or delete what the message names.
+      cure: Remove or change the address in the pool or in serviceAddresses, or delete what the message names.
     Restarting: {waits: time, minutes: 10, cause: 'The VM is being restarted, because its Machine is unhealthy.'}
     VMStopped:
       waits: user

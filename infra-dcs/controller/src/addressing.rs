@@ -105,7 +105,8 @@ fn has_broadcast(subnet: &IpNet) -> bool {
     matches!(subnet, IpNet::V4(subnet) if subnet.prefix_len() < 31)
 }
 
-fn is_broadcast(address: IpAddr, subnet: &IpNet) -> bool {
+/// Returns whether an address is the broadcast address of a subnet.
+pub fn is_broadcast(address: IpAddr, subnet: &IpNet) -> bool {
     has_broadcast(subnet) && address == subnet.broadcast()
 }
 
@@ -170,7 +171,8 @@ pub fn of_machine(
     found.0
 }
 
-fn ranges(cluster: &Cluster) -> Vec<(&'static str, IpNet)> {
+/// Returns the ranges of pods and Services, each with its field.
+pub fn ranges(cluster: &Cluster) -> Vec<(&'static str, IpNet)> {
     let network = cluster.spec.cluster_network.clone().unwrap_or_default();
     let mut found = Vec::new();
     for (field, ranges) in [(PODS, network.pods), (SERVICES, network.services)] {

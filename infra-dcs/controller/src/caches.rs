@@ -16,7 +16,7 @@ use manager::{Informer, Manager, ObjectKey};
 pub use claims::{Claimant, VolumeClaim};
 
 use crate::{
-    api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation},
+    api::{DCSCluster, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate, DCSRemediation, service_addresses},
     records::{
         disks,
         machine::MachineRecord,
@@ -47,6 +47,8 @@ const BY_TASK: &str = "task";
 /// addresses of VMs without a machine, of `IPAddress`es by their address, and of `IPAddressClaim`s by `namespace/name` of their
 /// `IPAddress`.
 const BY_ADDRESS: &str = "address";
+/// Index of `DCSCluster`s by each address for their Services.
+const BY_SERVICE_ADDRESS: &str = "service-address";
 
 /// Informer caches that the controllers share.
 #[derive(Clone)]
@@ -103,6 +105,9 @@ impl Caches {
         let infras = Informer::default()
             .index(BY_CLUSTER, labeled_cluster)
             .index(BY_ADDRESS, |infra: &DCSCluster| vec![infra.spec.control_plane_load_balancer.host.clone()])
+            .index(BY_SERVICE_ADDRESS, |infra| {
+                service_addresses::of_cluster(&infra.spec).iter().map(ToString::to_string).collect()
+            })
             .index(BY_IDENTITY, |infra| infra.spec.identity_name().map(str::to_owned).into_iter().collect())
             .index(BY_NAMESPACE, |infra| infra.spec.identity_name().and(infra.namespace()).into_iter().collect())
             .index(BY_DELETION, |infra: &DCSCluster| {
@@ -151,6 +156,11 @@ impl Caches {
     /// Returns the `DCSCluster`s whose endpoint is an IP address.
     pub fn infras_with_address(&self, address: &str) -> Vec<Arc<DCSCluster>> {
         self.infras.by_index(BY_ADDRESS, address)
+    }
+
+    /// Returns the `DCSCluster`s that have an IP address for their Services.
+    pub fn infras_with_service_address(&self, address: &str) -> Vec<Arc<DCSCluster>> {
+        self.infras.by_index(BY_SERVICE_ADDRESS, address)
     }
 
     /// Returns the pools that keep an IP address for a VM without a machine.

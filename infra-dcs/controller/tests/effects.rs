@@ -82,5 +82,5 @@ fn lists_effects_and_confines_them_to_act() {
     named.retain(|name| !["cluster-api", "encryption-provider-config"].contains(name));
     let listed: BTreeSet<&str> = dcs_controller::effects().collect();
     assert_eq!(named, listed, "`EFFECTS` of each controller must list exactly the names in its code");
-    assert_eq!(writes, 46, "a write was added: run it in `fault::around`, then count it here");
+    assert_eq!(writes, 48, "a write was added: run it in `fault::around`, then count it here");
 }

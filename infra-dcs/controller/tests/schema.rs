@@ -32,6 +32,7 @@ const ALLOWED: &[Allowed] = &[
         "selects the image of the static pod that serves a virtual IP address",
     ),
     addition("dcsclusters v1beta1 /spec/identityRef", "selects a login whose password the namespace cannot read"),
+    addition("dcsclusters v1beta1 /spec/serviceAddresses", "reserves the addresses of Services of type LoadBalancer"),
     addition(SECRET_REQUIRED, "a cluster with an identity has no Secret"),
     addition(FAILURE_DOMAINS, "the v1beta2 contract reads a list"),
     addition("dcsiphostnamepools v1beta1 /status/allocations", "reports the machine that holds each entry"),

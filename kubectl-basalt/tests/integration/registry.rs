@@ -55,6 +55,7 @@ const OTHER_NAMES: &[&str] = &[
     "FieldsV1",
     "FrontProxyCA",
     "GenerateBootData",
+    "IPAddressPool",
     "InPlaceUpdates",
     "InitLockUnreadable",
     "JSONMergePatch",

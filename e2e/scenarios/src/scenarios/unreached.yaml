@@ -3,6 +3,7 @@
 adopt-machine: machines that are older than their control plane
 assume-off: a recovery; crashed with --soak
 begin-update: an update in place; crashed in its own scenario
+cluster-address-pool: a cluster with addresses for Services
 cluster-delete-rule: a rule needs two control plane machines
 cluster-endpoint: the manifests set the endpoint
 cluster-put-rule: a rule needs two control plane machines

@@ -232,6 +232,17 @@ spec:
                           networkType names the network plugin (CNI) of the workload cluster. It must be `kube-ovn`, but has no effect: the
                           provider installs no network plugin, and works with any.
                         type: string
+                      serviceAddresses:
+                        description: |-
+                          serviceAddresses lists the IP addresses that the cluster gives to Services of type `LoadBalancer`. Each item is an
+                          address, a range such as `10.0.1.100-10.0.1.119`, or a subnet such as `10.0.1.128/28`; at most 1,024 addresses
+                          in all. No machine and no other cluster in the same network may use them. The provider writes them to the Secret
+                          `<cluster>-service-addresses`, with which the templates configure the add-on. A change replaces no machine.
+                        items:
+                          maxLength: 100
+                          type: string
+                        maxItems: 128
+                        type: array
                       site:
                         description: |-
                           site is the ID of the DCS site that runs the VMs, such as `5A1C0D3E`. It may be omitted when the identity

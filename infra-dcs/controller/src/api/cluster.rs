@@ -68,6 +68,13 @@ pub struct DCSClusterSpec {
     /// networkType names the network plugin (CNI) of the workload cluster. It must be `kube-ovn`, but has no effect: the
     /// provider installs no network plugin, and works with any.
     pub network_type: String,
+    /// serviceAddresses lists the IP addresses that the cluster gives to Services of type `LoadBalancer`. Each item is an
+    /// address, a range such as `10.0.1.100-10.0.1.119`, or a subnet such as `10.0.1.128/28`; at most 1,024 addresses
+    /// in all. No machine and no other cluster in the same network may use them. The provider writes them to the Secret
+    /// `<cluster>-service-addresses`, with which the templates configure the add-on. A change replaces no machine.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128), inner(length(max = 100)))]
+    pub service_addresses: Vec<String>,
     /// site is the ID of the DCS site that runs the VMs, such as `5A1C0D3E`. It may be omitted when the identity
     /// or the credentials Secret names the site; if both are set, they must be the same. It cannot be changed once the
     /// infrastructure is ready.

@@ -16,6 +16,7 @@ pub mod pool;
 pub mod remediation;
 mod schema;
 pub mod sequence;
+pub mod service_addresses;
 pub mod template;
 
 use cluster_api::conditions::{

@@ -1,6 +1,7 @@
 //! Maps the paths of the webhook server to the rules in [`validation`].
 
 mod identity;
+mod service_addresses;
 pub mod validation;
 
 use std::sync::Arc;
@@ -71,18 +72,7 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
                     cluster.filter(|cluster| !of_cluster.machines_of_cluster(&ObjectKey::of(&**cluster)).is_empty());
                 return deletion::admit(request, remaining(cluster).as_deref());
             }
-            validate_change(request, || {
-                let (old, new) = objects::<DCSCluster>(request)?;
-                let (pools, clusters) = (of_cluster.pools.all(), of_cluster.infras.all());
-                let taken = related_objects::cluster_address(old.as_ref(), &new, pools.iter().map(AsRef::as_ref));
-                let result = with_errors(validation::cluster(old.as_ref(), &new), taken);
-                let mut warnings = both(result, identity::cluster(&of_cluster, old.as_ref(), &new))?;
-                let balancer = &new.spec.control_plane_load_balancer;
-                warnings.extend(validation::missing_image(balancer, has_load_balancer_image));
-                warnings.extend(related_objects::endpoint(&new, pools.iter().map(AsRef::as_ref)));
-                warnings.extend(related_objects::other_clusters(&new, clusters.iter().map(AsRef::as_ref)));
-                Ok(warnings)
-            })
+            validate_change(request, || validate_cluster(&of_cluster, request, has_load_balancer_image))
         })
         .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsclustertemplate", |request| {
             validate_change(request, || {
@@ -130,6 +120,7 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
                 let (clusters, others) = (of_pool.infras.all(), of_pool.pools.all());
                 let taken = related_objects::pool_addresses(old.as_ref(), &new, clusters.iter().map(AsRef::as_ref));
                 let mut result = with_errors(validation::pool(old.as_ref(), &new), taken);
+                result = with_errors(result, service_addresses::pool(&of_pool, old.as_ref(), &new));
                 if let Ok(warnings) = &mut result {
                     warnings
                         .extend(related_objects::pools_with_same_volume_names(&new, others.iter().map(AsRef::as_ref)));
@@ -138,6 +129,20 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
                 both(result, identity::pool(&of_pool, old.as_ref(), &new))
             })
         })
+}
+
+fn validate_cluster(caches: &Caches, request: &Request, has_load_balancer_image: bool) -> ValidationResult {
+    let (old, new) = objects::<DCSCluster>(request)?;
+    let (pools, clusters) = (caches.pools.all(), caches.infras.all());
+    let taken = related_objects::cluster_address(old.as_ref(), &new, pools.iter().map(AsRef::as_ref));
+    let result = with_errors(validation::cluster(old.as_ref(), &new), taken);
+    let result = with_errors(result, service_addresses::cluster(caches, old.as_ref(), &new));
+    let mut warnings = both(result, identity::cluster(caches, old.as_ref(), &new))?;
+    let balancer = &new.spec.control_plane_load_balancer;
+    warnings.extend(validation::missing_image(balancer, has_load_balancer_image));
+    warnings.extend(related_objects::endpoint(&new, pools.iter().map(AsRef::as_ref)));
+    warnings.extend(related_objects::other_clusters(&new, clusters.iter().map(AsRef::as_ref)));
+    Ok(warnings)
 }
 
 /// Lets an endpoint that was copied from the load balancer follow a correction of its address.

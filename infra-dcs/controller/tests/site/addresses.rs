@@ -86,7 +86,7 @@ fn placed(change: &Value, port_group: &str) -> Value {
 }
 
 /// Creates machine `m`, which is about to get its VM.
-fn new_machine(world: &World, change: &Value) {
+pub fn new_machine(world: &World, change: &Value) {
     let record = placed(change, "urn:group");
     world.create_pool(&json!({"10.0.0.7": {"machine": "m"}}));
     world.change::<DCSIpHostnamePool>("pool", json!({"spec": {"pool": [record["network"]]}}));
@@ -95,7 +95,7 @@ fn new_machine(world: &World, change: &Value) {
 }
 
 /// Creates machine `old` with a VM about which the site reports nothing. It is paused, and so remains as it is.
-fn old_machine(world: &World, pool: &Value, change: &Value, port_group: &str) {
+pub fn old_machine(world: &World, pool: &Value, change: &Value, port_group: &str) {
     let mut record = placed(change, port_group);
     record["attempt"] = json!({"number": 1, "id": "old", "at": LONG_AGO});
     world.create_machine("old", record);
@@ -104,7 +104,7 @@ fn old_machine(world: &World, pool: &Value, change: &Value, port_group: &str) {
 }
 
 /// Creates the claim of a machine, to which an IPAM provider has assigned an address.
-fn assign(world: &World, machine: &str, address: &str) {
+pub fn assign(world: &World, machine: &str, address: &str) {
     let metadata =
         json!({"name": machine, "labels": {ADDRESS_CLAIM_LABEL: ""}, "finalizers": [ADDRESS_CLAIM_FINALIZER]});
     world.create::<IPAddressClaim>(json!({"metadata": metadata, "spec": {"poolRef": ipam()}}));
@@ -116,7 +116,7 @@ fn ipam() -> Value {
     json!({"apiGroup": GROUP, "kind": "InClusterIPPool", "name": "nodes"})
 }
 
-fn other_cluster(world: &World, type_: &str) {
+pub fn other_cluster(world: &World, type_: &str) {
     let balancer = json!({"type": type_, "host": "10.0.0.7", "port": 6443});
     world.create::<DCSCluster>(json!({"metadata": {"name": "other"}, "spec": {
         "controlPlaneLoadBalancer": balancer, "credentialSecretRef": {"name": "login"}, "networkType": "kube-ovn"}}));
@@ -136,7 +136,7 @@ fn own_endpoint(world: &World) {
 }
 
 /// Starts the provider. Returns why machine `m` gets no VM, or an empty text if its creation begins.
-async fn obstacle(world: &World) -> String {
+pub async fn obstacle(world: &World) -> String {
     world.start();
     let found = || {
         let conditions = world.get::<DCSMachine>("m")?.status?.conditions;

@@ -10,6 +10,7 @@ mod pools;
 mod remediation;
 mod rules;
 mod secrets;
+mod service_addresses;
 mod stub;
 mod takeover;
 mod world;

@@ -8,11 +8,12 @@ use dcs_proto::{
     error::{FOREIGN_MACHINE, Reason},
     v1,
 };
+use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
-use manager::{ObjectKey, ReconcileError, fault};
+use manager::{ObjectKey, ReconcileError, fault, secrets};
 use serde_json::{Value, json};
 
-use super::{ClusterContext, ClusterReconciler, SiteState, decide};
+use super::{ClusterContext, ClusterReconciler, SiteState, address_pool, decide};
 use crate::{
     api::{self, CLUSTER_FINALIZER, DCSCluster, DCSClusterIdentity, condition_types},
     controllers::secrets::PROTECTED,
@@ -24,6 +25,7 @@ use crate::{
 pub const EFFECTS: &[&str] = &[
     "cluster-add-finalizer",
     "cluster-endpoint",
+    "cluster-address-pool",
     "cluster-record-silence",
     "cluster-record-rule",
     "cluster-put-rule",
@@ -60,6 +62,30 @@ impl ClusterReconciler {
     pub(super) async fn set_endpoint(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
         let patch = endpoint_patch(&context.infra);
         fault::around("cluster-endpoint", self.writer.merge(&*context.infra, patch)).await.map(drop)
+    }
+
+    /// Creates or updates the Secret with the addresses for Services.
+    pub(super) async fn write_address_pool(&self, context: &ClusterContext) -> Result<(), ReconcileError> {
+        let cluster = context.cluster.as_deref().filter(|cluster| !cluster.is_deleting());
+        let Some(desired) = cluster.and_then(|cluster| address_pool::secret(cluster, &context.infra)) else {
+            return Ok(());
+        };
+        let key = ObjectKey::of(&desired);
+        let existing = self.secrets.get(&key).await?;
+        let is_current = |secret: &Secret| {
+            desired.data.iter().flatten().all(|(name, value)| secrets::value(secret, name) == Some(&value.0))
+        };
+        if existing.as_deref().is_some_and(is_current) {
+            return Ok(());
+        }
+        self.secrets.remove(&key);
+        let write = async {
+            match existing {
+                Some(secret) => self.writer.merge(&*secret, json!({"data": desired.data})).await.map(drop),
+                None => self.writer.create(&desired).await.map(drop),
+            }
+        };
+        fault::around("cluster-address-pool", write).await
     }
 
     /// Writes the status.

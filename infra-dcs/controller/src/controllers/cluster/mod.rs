@@ -2,6 +2,7 @@
 //! maintains the DRS rules that keep VMs on different hosts.
 
 mod act;
+mod address_pool;
 mod decide;
 mod failure_domains;
 mod observe;
@@ -220,6 +221,7 @@ impl Reconciler for ClusterReconciler {
             self.set_endpoint(&context).await?;
             return Ok(Outcome::Requeue(Duration::ZERO));
         }
+        self.write_address_pool(&context).await?;
         let Login { condition, site, retry_after } = self.log_in(&context).await?;
         let bundle = self.read_bundle(&context).await?;
         let validities: Vec<_> = bundle.iter().copied().map(Some).collect();

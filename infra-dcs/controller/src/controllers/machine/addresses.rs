@@ -28,6 +28,13 @@ pub enum Conflict {
         /// Kind and name of the holder.
         holder: String,
     },
+    /// Another object holds an address that the node would announce for Services.
+    ServiceAddressHeld {
+        /// The IP address.
+        address: String,
+        /// Kind and name of the holder.
+        holder: String,
+    },
     /// They contradict each other, or the settings of the cluster.
     Contradiction(Contradiction),
 }
@@ -39,7 +46,7 @@ fn share_network(one: &Nic, other: &Nic, are_neighbours: bool) -> bool {
 }
 
 /// Returns whether the creation of a machine's VM has begun. Two machines that begin at once both wait.
-fn has_begun(machine: &DCSMachine) -> bool {
+pub(super) fn has_begun(machine: &DCSMachine) -> bool {
     machine.spec.vm_urn.is_some() || MachineRecord::from_machine(machine).is_ok_and(|record| record.attempt.is_some())
 }
 
@@ -47,9 +54,9 @@ fn is_control_plane(machine: &DCSMachine) -> bool {
     machine.labels().contains_key(labels::CONTROL_PLANE)
 }
 
-/// Names an object for the users of a machine, who may have no access to other namespaces.
-fn name_for<K: Resource<DynamicType = ()>>(machine: &DCSMachine, object: &K) -> String {
-    if object.namespace() == machine.namespace() {
+/// Names an object for the users of another one, who may have no access to other namespaces.
+pub(super) fn name_for<K: Resource<DynamicType = ()>>(own: &impl Resource, object: &K) -> String {
+    if object.namespace() == own.namespace() {
         format!("{} {}", K::kind(&()), ObjectKey::of(object))
     } else {
         format!("a {} of another namespace", K::kind(&()))
@@ -66,12 +73,14 @@ impl Caches {
             let holder = self
                 .machine_with(nic, machine, infra)
                 .or_else(|| self.cluster_with(nic, machine, infra, is_served))
+                .or_else(|| self.services_with(nic, infra))
                 .or_else(|| self.pool_with(nic, machine))
                 .or_else(|| self.claim_with(nic, machine))?;
             Some(Conflict::Held { address: nic.address.clone(), holder })
         };
         let held = own.iter().find_map(|nic| find(nic, false)).or_else(|| find(&served?, true));
-        held.or_else(|| self.find_contradiction(machine, infra).map(Conflict::Contradiction))
+        held.or_else(|| self.find_service_conflict(machine, infra))
+            .or_else(|| self.find_contradiction(machine, infra).map(Conflict::Contradiction))
     }
 
     fn machine_with(&self, nic: &Nic, machine: &DCSMachine, infra: &DCSCluster) -> Option<String> {

@@ -15,6 +15,7 @@ mod observe;
 mod permits;
 mod pool_difference;
 mod queue;
+mod service_addresses;
 mod settings;
 mod status;
 #[cfg(test)]

@@ -1,11 +1,14 @@
 //! Validates `DCSCluster`s and their templates.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr},
+};
 
 use kubeadm::api::validation::is_subdomain;
 
 use super::{DNS_LABEL, Errors, ValidationResult, is_dns_label, load_balancer, template_metadata};
-use crate::api::{DCSCluster, DCSClusterSpec, DCSClusterTemplate, cluster::LoadBalancerType};
+use crate::api::{DCSCluster, DCSClusterSpec, DCSClusterTemplate, cluster::LoadBalancerType, service_addresses};
 
 /// Validates a `DCSCluster`.
 pub fn cluster(old: Option<&DCSCluster>, new: &DCSCluster) -> ValidationResult {
@@ -24,6 +27,7 @@ fn cluster_alone(new: &DCSCluster) -> Errors {
         errors.add("metadata.name", format!("{name:?} {DNS_LABEL}"));
     }
     cluster_spec(spec, "spec", &mut errors);
+    addresses_for_services(spec, &mut errors);
     if balancer.type_ == LoadBalancerType::Internal && balancer.host.parse::<Ipv4Addr>().is_err() {
         errors.add("spec.controlPlaneLoadBalancer.host", "must be an IPv4 address when type is internal");
     } else if balancer.host.parse::<IpAddr>().is_err() && !is_subdomain(&balancer.host) {
@@ -39,6 +43,30 @@ fn cluster_alone(new: &DCSCluster) -> Errors {
         );
     }
     errors
+}
+
+fn addresses_for_services(spec: &DCSClusterSpec, errors: &mut Errors) {
+    let endpoint = spec.control_plane_load_balancer.host.parse::<IpAddr>().ok();
+    let mut seen = BTreeSet::new();
+    for (index, item) in spec.service_addresses.iter().enumerate() {
+        let field = format!("spec.serviceAddresses[{index}]");
+        if service_addresses::bounds(item).is_none() {
+            let forms = "an IP address, a range such as 10.0.1.100-10.0.1.119, or a subnet such as 10.0.1.128/28";
+            errors.add(&field, format!("{item:?} must be {forms}"));
+        }
+        let problem = service_addresses::of_item(item).find_map(|address| {
+            if Some(address) == endpoint {
+                Some(format!("{address} is also controlPlaneLoadBalancer.host; use other addresses"))
+            } else if seen.len() == service_addresses::MAXIMUM {
+                Some(format!("a cluster has at most {} addresses; use a smaller range", service_addresses::MAXIMUM))
+            } else {
+                (!seen.insert(address)).then(|| format!("{address} is also in an earlier item; list it once"))
+            }
+        });
+        if let Some(problem) = problem {
+            errors.add(field, problem);
+        }
+    }
 }
 
 /// Validates the fields that clusters and cluster templates have in common.

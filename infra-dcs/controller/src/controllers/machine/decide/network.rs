@@ -92,6 +92,12 @@ pub(super) fn follow_entry(facts: &Facts<'_>) -> Option<Decision> {
 pub(super) fn check_holders(facts: &Facts<'_>) -> Option<Decision> {
     let contradiction = match facts.conflict.as_ref()? {
         Conflict::Held { address, holder } => return Some(wait_for_address(facts, holder, address)),
+        Conflict::ServiceAddressHeld { address, holder } => {
+            let message = format!(
+                "{holder} already uses IP address {address}; remove it from spec.serviceAddresses of the DCSCluster"
+            );
+            return Some(wait(false_condition(condition_types::PROVISIONED, "IPConflict", message), Some(MISSING * 3)));
+        }
         Conflict::Contradiction(contradiction) => contradiction,
     };
     let message = contradiction.describe(&facts.machine.spec.ip_host_pool_ref);
