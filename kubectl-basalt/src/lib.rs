@@ -9,6 +9,7 @@ pub mod cause;
 pub mod cluster;
 pub mod doctor;
 pub mod images;
+pub mod network_policies;
 pub mod object;
 pub mod orphans;
 pub mod recovery;

@@ -77,7 +77,8 @@ async fn explain(
     let registry = Registry::load()?;
     let target = options.target(&connection.namespace)?;
     let namespace = options.scope.namespace(&connection.namespace);
-    let (objects, unreadable) = read::objects(&connection.client, namespace, &read::OWNERS).await?;
+    let (mut objects, unreadable) = read::objects(&connection.client, namespace, &read::OWNERS).await?;
+    objects.extend(read::applied_add_ons(&connection.client, namespace).await);
     let now = Timestamp::now();
     let report = Report::new(&Objects::new(objects), unreadable, target.as_ref(), &registry, now);
     let report = report.with_context(|| {

@@ -92,6 +92,12 @@ pub async fn objects(
     Ok(collect(join_all(lists).await))
 }
 
+/// Reads the records of the add-ons that Cluster API has applied. No cause depends on them, so an error is ignored.
+pub async fn applied_add_ons(client: &Client, namespace: Option<&str>) -> Vec<DynamicObject> {
+    let kind = GroupVersionKind::gvk("addons.cluster.x-k8s.io", "v1beta2", "ClusterResourceSetBinding");
+    list(client, namespace, ApiResource::from_gvk(&kind), ListParams::default()).await.unwrap_or_default()
+}
+
 /// Separates what was read from the errors.
 fn collect(results: Vec<Result<Vec<DynamicObject>, String>>) -> (Vec<DynamicObject>, Vec<String>) {
     let (mut objects, mut unreadable) = (Vec::new(), Vec::new());

@@ -57,7 +57,7 @@ impl Report {
             if let Some(Some(scope)) = &scope {
                 scope.restrict(&mut explanation);
             }
-            let tree = Tree::new(&view, &explanation);
+            let tree = Tree::new(objects, &view, &explanation);
             let namespace = cluster.namespace().unwrap_or_default();
             Some(ClusterReport { namespace, name: cluster.name_any(), explanation, tree })
         });

@@ -155,6 +155,7 @@ fn branches(tree: &Tree) -> Vec<(String, Vec<String>)> {
         let used = pool.total - pool.free;
         branches.push((format!("IP pool         {}   {used} of {} entries in use", pool.name, pool.total), Vec::new()));
     }
+    branches.extend(tree.network_policies.map(|state| (format!("NetworkPolicies {state}"), Vec::new())));
     branches
 }
 

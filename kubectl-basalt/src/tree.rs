@@ -6,7 +6,8 @@ use serde::Serialize;
 use crate::{
     cause::{Explanation, Finding},
     cluster::{ClusterView, Group, MachineView},
-    object::{ObjectReference, deleted, is_true, number, text},
+    network_policies::NetworkPolicies,
+    object::{ObjectReference, Objects, deleted, is_true, number, text},
 };
 
 /// Summary of a cluster.
@@ -21,6 +22,9 @@ pub struct Tree {
     pub groups: Vec<GroupSummary>,
     /// The pools of the machines.
     pub pools: Vec<Pool>,
+    /// What enforces network policies, in a cluster of the templates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network_policies: Option<NetworkPolicies>,
 }
 
 /// Infrastructure of a cluster.
@@ -84,13 +88,14 @@ pub struct Pool {
 
 impl Tree {
     /// Summarizes a cluster.
-    pub fn new(view: &ClusterView<'_>, explanation: &Explanation) -> Self {
+    pub fn new(objects: &Objects, view: &ClusterView<'_>, explanation: &Explanation) -> Self {
         let control_plane = view.groups.iter().find(|group| group.is_control_plane);
         Self {
             version: control_plane.and_then(|group| group.owner).map_or("", version).to_owned(),
             infrastructure: view.infrastructure.map(|object| infrastructure(view.object, object)),
             groups: view.groups.iter().map(|group| summarize(group, explanation)).collect(),
             pools: view.pools.iter().filter_map(|pool| summarize_pool(pool)).collect(),
+            network_policies: NetworkPolicies::of(objects, view.object),
         }
     }
 
