@@ -94,6 +94,14 @@ spec:
               type: string
             controlPlane:
               type: boolean
+  - name: serviceAddresses
+    required: false
+    schema:
+      openAPIV3Schema:
+        type: array
+        description: Addresses, ranges or subnets for Services of type LoadBalancer.
+        items:
+          type: string
   - name: credentialsSecret
     required: false
     schema:
@@ -265,6 +273,19 @@ spec:
       - op: add
         path: /spec/template/spec/controlPlaneHA
         value: {enabled: true}
+  - name: service-addresses
+    enabledIf: "{{ if .serviceAddresses }}true{{ end }}"
+    definitions:
+    - selector:
+        apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
+        kind: DCSClusterTemplate
+        matchResources:
+          infrastructureCluster: true
+      jsonPatches:
+      - op: add
+        path: /spec/template/spec/serviceAddresses
+        valueFrom:
+          variable: serviceAddresses
   - name: failure-domains
     enabledIf: "{{ if .failureDomains }}true{{ end }}"
     definitions:
@@ -891,7 +912,7 @@ ${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
               value: PROVIDER_ID
             - name: node-ip
               value: NODE_IP
-            - name: node-labels
+            - name: node-labels # The provider adds the region.
               value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
         joinConfiguration:
           patches:
@@ -902,7 +923,7 @@ ${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
               value: PROVIDER_ID
             - name: node-ip
               value: NODE_IP
-            - name: node-labels
+            - name: node-labels # The provider adds the region.
               value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
         clusterConfiguration:
           imageRepository: |2-
@@ -1040,7 +1061,7 @@ ${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
             value: PROVIDER_ID
           - name: node-ip
             value: NODE_IP
-          - name: node-labels
+          - name: node-labels # The provider adds the region.
             value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1

@@ -64,7 +64,7 @@ spec:
     gateway: 10.0.1.1
     dns: 10.0.0.2;10.0.0.3
 ---
-# For workers of the flavor `persistent-disks`: set DCS_WORKER_POOL to its name. A size that no other disk of the
+# For DCS_STORAGE_PATH, and the flavor `persistent-disks`: set DCS_WORKER_POOL to its name. A size that no other disk of the
 # machine has identifies a disk even if the site shows no serial numbers.
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSIpHostnamePool
@@ -76,6 +76,7 @@ metadata:
 spec:
   pool:
   - ip: 10.0.1.31
+    hostname: data-1 # Volumes of the default StorageClass find their node by its name.
     mask: "24"
     gateway: 10.0.1.1
     dns: 10.0.0.2;10.0.0.3
@@ -86,6 +87,7 @@ spec:
       path: /var/data
       format: xfs
   - ip: 10.0.1.32
+    hostname: data-2
     mask: "24"
     gateway: 10.0.1.1
     dns: 10.0.0.2;10.0.0.3

@@ -79,9 +79,13 @@ pub fn kubeadm_configs(objects: &mut [Value]) -> impl Iterator<Item = &mut Value
 pub fn site_objects(shape: &Shape, flavor: Flavor) -> Result<Vec<Value>> {
     let mut objects = Shape { workers: 1, ..shape.clone() }.objects()?;
     objects.retain(|object| ["Namespace", "Secret", POOL.2].iter().any(|kind| object["kind"] == *kind));
-    let disk = json!({"slot": 0, "quantityGB": 10, "datastoreClusterName": "dsc-kubernetes", "path": DATA_PATH});
     for entry in objects.iter_mut().filter_map(|object| object.pointer_mut("/spec/pool")?.as_array_mut()).flatten() {
-        entry["persistentDisk"] = if flavor == Flavor::PersistentDisks { json!([disk]) } else { json!([]) };
+        entry["persistentDisk"] = if flavor == Flavor::PersistentDisks { json!([data_disk()]) } else { json!([]) };
     }
     Ok(objects)
+}
+
+/// Returns a persistent disk of a pool entry that is mounted at [`DATA_PATH`].
+pub fn data_disk() -> Value {
+    json!({"slot": 0, "quantityGB": 10, "datastoreClusterName": "dsc-kubernetes", "path": DATA_PATH})
 }

@@ -20,3 +20,5 @@
 # include machines.yaml
 ---
 # include network-plugin.yaml
+---
+# include add-ons.yaml

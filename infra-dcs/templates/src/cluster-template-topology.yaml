@@ -17,6 +17,7 @@ spec:
       - class: workers
         name: workers
         replicas: ${WORKER_MACHINE_COUNT}
+        # include storage-rollout.yaml
     variables:
     - name: controlPlaneEndpoint
       value:
@@ -63,6 +64,7 @@ spec:
         except: |2-
           ${DCS_NO_PROXY:=localhost}
     # end
+    # include service-addresses-value.yaml
     - name: vmTemplate
       value: |2-
         ${DCS_VM_TEMPLATE}
@@ -78,3 +80,5 @@ spec:
         memory: ${DCS_WORKER_MEMORY:=8192}
 ---
 # include network-plugin.yaml
+---
+# include add-ons.yaml

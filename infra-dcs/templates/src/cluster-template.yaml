@@ -5,7 +5,10 @@
 # include control-plane.yaml
 ---
 # include workers.yaml
+  # include storage-rollout.yaml
 ---
 # include machines.yaml
 ---
 # include network-plugin.yaml
+---
+# include add-ons.yaml

@@ -79,6 +79,7 @@ spec:
               type: string
             controlPlane:
               type: boolean
+  # include service-addresses-variable.yaml
   - name: credentialsSecret
     required: false
     schema:
@@ -186,6 +187,7 @@ spec:
       - op: add
         path: /spec/template/spec/controlPlaneHA
         value: {enabled: true}
+  # include service-addresses-patch.yaml
   - name: failure-domains
     enabledIf: "{{ if .failureDomains }}true{{ end }}"
     definitions:

@@ -78,6 +78,7 @@ async fn live(environment: &mut Environment, shapes: &[Shape], progress: &Progre
     for shape in shapes {
         check_control_plane(environment, shape, shape.name != released.name).await?;
         check_health_checks(environment, shape).await?;
+        placement::check_node_labels(environment, shape, if shape.name == persistent.name { 4 } else { 0 }).await?;
         invariants::hold(environment, shape).await?;
     }
     // All deletions start before the first one has ended.

@@ -26,6 +26,7 @@
       kubectl get dcsmachinetemplate demo-workers-2 --output json |
       jq '{apiVersion, kind, metadata: {name: "demo-workers-v1.37.0"}, spec} |
       .spec.template.spec.vmTemplateName = "node-v1.37.0"' | kubectl apply --filename -
+- page: docs/add-ons.md
 - page: docs/operate.md
   exceptions:
   # clusterctl fails if core deletes a MachineSet that it has listed, as after the upgrade before.

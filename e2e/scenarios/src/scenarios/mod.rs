@@ -7,6 +7,7 @@ mod crashes;
 mod default_template;
 mod doctor;
 mod external;
+mod first_workload;
 mod flavors;
 mod gitops;
 mod hardening;
@@ -113,6 +114,8 @@ enum Run {
     AirGap,
     /// Create a cluster from each flavor, and update the ClusterClass.
     Flavors,
+    /// A workload uses the add-ons of the templates while its nodes are replaced and fail.
+    FirstWorkload,
     /// Scale workers and control plane up and down.
     Scale,
     /// Objects that others refer to are missing at first.
@@ -333,6 +336,11 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::SelfHosted,
     },
     Scenario {
+        name: "a first workload keeps its volumes and its address",
+        clusters: &[(66, 1, 2, BootFormat::Ignition)],
+        run: Run::FirstWorkload,
+    },
+    Scenario {
         name: "control plane machines serve a virtual address",
         clusters: &[(15, 3, 0, BootFormat::Ignition)],
         run: Run::VirtualAddress,
@@ -527,6 +535,7 @@ impl Scenario {
             }
             Run::AirGap => guests == Guests::Sandbox,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
+            Run::FirstWorkload => guests == Guests::Sandbox,
             Run::Recovery | Run::RecoveryObstacles | Run::LostManagement | Run::RestoreOnNodeImage => {
                 guests == Guests::Sandbox
             }
@@ -541,6 +550,7 @@ impl Scenario {
             Run::Recovery | Run::LostManagement => &[Need::Backup, Need::Minio],
             Run::RecoveryObstacles | Run::Rotation | Run::Year | Run::Rehearsal => &[Need::Backup],
             Run::Manual => &[Need::Jq],
+            Run::FirstWorkload => &[Need::AddOns],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
@@ -619,6 +629,7 @@ impl Scenario {
             Run::DefaultTemplate => default_template::run(environment, shapes, progress).await?,
             Run::AirGap => air_gap::run(environment, &shapes[0], progress).await?,
             Run::Flavors => flavors::run(environment, shapes, progress).await?,
+            Run::FirstWorkload => first_workload::run(environment, &shapes[0], progress).await?,
             Run::Scale => lifecycle::scale(environment, shapes, progress).await?,
             Run::BadInput => bad_input::run(environment, shapes, progress).await?,
             Run::WrongVersion => bad_input::wrong_version(environment, shapes, progress).await?,

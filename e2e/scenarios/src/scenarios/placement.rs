@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use dcs_controller::api::ANTI_AFFINITY;
 use serde_json::{Value, json};
 
-use super::steps;
+use super::{steps, workload::Kubectl};
 use crate::{cluster::Shape, environment::Environment, wait};
 
 /// Compute clusters of the site. The first one is in the default inventory.
@@ -54,4 +54,22 @@ pub async fn check(environment: &Environment, shape: &Shape) -> Result<()> {
         Ok(wait::met(are_distributed && has_rule, state))
     })
     .await
+}
+
+/// Checks that each node has the compute cluster of its VM as its zone and the site as its region, and how many can have
+/// volumes.
+pub async fn check_node_labels(environment: &Environment, shape: &Shape, with_disks: usize) -> Result<()> {
+    let kubectl = Kubectl::new(environment, shape).await?;
+    let nodes: Value = serde_json::from_str(&kubectl.run(&["get", "nodes", "--output=json"], None).await?)?;
+    let mut persistent = 0;
+    for vm in steps::vms(environment, shape).await? {
+        let node = nodes["items"].as_array().into_iter().flatten().find(|node| node["metadata"]["name"] == vm["name"]);
+        let labels = &node.unwrap_or(&Value::Null)["metadata"]["labels"];
+        let is_placed = labels["topology.kubernetes.io/zone"] == vm["clusterName"]
+            && labels["topology.kubernetes.io/region"] == "5A1C0D3E";
+        ensure!(is_placed, "the node of {vm} has the labels {labels}");
+        persistent += usize::from(labels["infrastructure.cluster.x-k8s.io/persistent-disks"] == "true");
+    }
+    ensure!(persistent == with_disks, "{persistent} nodes of {} can have volumes", shape.name);
+    Ok(())
 }

@@ -281,10 +281,12 @@ pub async fn delete_within(
             }
         }
     }
-    // Nor does it own the network plugin of the templates.
+    // Nor does it own the add-ons of the templates.
     for kind in [("addons.cluster.x-k8s.io", "v1beta2", "ClusterResourceSet"), ("", "v1", "ConfigMap")] {
         let api = tree::api(&environment.management.client, &shape.namespace, kind);
-        delete_object(environment, &api, &format!("{}-flannel", shape.name), deadline).await?;
+        for add_on in ["flannel", "metallb", "network-policies", "storage"] {
+            delete_object(environment, &api, &format!("{}-{add_on}", shape.name), deadline).await?;
+        }
     }
     let remaining = site_objects(environment, shape).await?;
     if !remaining.is_empty() {

@@ -7,3 +7,4 @@ metadata:
     cluster.x-k8s.io/cluster-name: "${CLUSTER_NAME}"
     # With another value, the ClusterResourceSet below does not select the cluster.
     infrastructure.cluster.x-k8s.io/network-plugin: "${DCS_NETWORK_PLUGIN:=flannel}"
+    # include add-on-labels.yaml

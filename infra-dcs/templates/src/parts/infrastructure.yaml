@@ -26,6 +26,8 @@ spec:
   controlPlaneHA:
     enabled: ${DCS_CONTROL_PLANE_HA:=false}
   failureDomains: ${DCS_FAILURE_DOMAINS:=[]}
+  # The next line is empty unless there are addresses for Services.
+  ${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES:=-}/serviceAddresses: }${DCS_SERVICE_ADDRESSES}
   credentialSecretRef:
     name: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
   # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }

@@ -6,5 +6,5 @@ nodeRegistration:
     value: PROVIDER_ID
   - name: node-ip
     value: NODE_IP
-  - name: node-labels
+  - name: node-labels # The provider adds the region.
     value: topology.kubernetes.io/zone=FAILURE_DOMAIN_LABEL

@@ -3,6 +3,8 @@ kind: ClusterResourceSet
 metadata:
   name: ${CLUSTER_NAME}-flannel
   namespace: !!str ${NAMESPACE}
+  labels:
+    infrastructure.cluster.x-k8s.io/add-on: flannel
 spec:
   strategy: Reconcile # Changes of the ConfigMap reach the cluster.
   clusterSelector:
@@ -18,6 +20,8 @@ kind: ConfigMap
 metadata:
   name: ${CLUSTER_NAME}-flannel
   namespace: !!str ${NAMESPACE}
+  labels:
+    infrastructure.cluster.x-k8s.io/add-on: flannel
 data:
   flannel.yaml: |
     # include flannel.yaml
