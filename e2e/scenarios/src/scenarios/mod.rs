@@ -19,6 +19,7 @@ mod machine_pool;
 mod manual;
 pub mod mirror;
 mod mistakes;
+mod network_policy;
 mod outages;
 mod ownership;
 mod permissions;
@@ -556,7 +557,8 @@ impl Scenario {
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
             Run::AirGap => &[Need::Jq, Need::Registry, Need::NextKubernetes],
             Run::Upgrade => &[Need::NextKubernetes],
-            Run::NodeImage | Run::PublishedOnNodeImage => &[Need::NodeImage],
+            Run::NodeImage => &[Need::AddOns, Need::NodeImage],
+            Run::PublishedOnNodeImage => &[Need::NodeImage],
             Run::RestoreOnNodeImage => &[Need::Backup, Need::NodeImage],
             Run::PlainImage => &[Need::PlainImage],
             _ => &[],

@@ -46,7 +46,7 @@ pub async fn check(
 }
 
 /// Returns a pod that responds with its name, and its Service.
-fn objects(name: &str, node: &str) -> [Value; 2] {
+pub(super) fn objects(name: &str, node: &str) -> [Value; 2] {
     let labels = json!({"app": name});
     let metadata = json!({"name": name, "namespace": "default", "labels": labels});
     let pod = json!({"nodeName": node, "containers": [{"name": "web", "image": "registry.k8s.io/web:1.0"}]});

@@ -11,7 +11,7 @@ use kube::{
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-use super::{hardening, mirror::Mirror, pod_network, steps, workload::Kubectl};
+use super::{hardening, mirror::Mirror, network_policy, pod_network, steps, workload::Kubectl};
 use crate::{
     cluster::Shape,
     environment::Environment,
@@ -87,6 +87,9 @@ pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progres
         check(environment, shape, &worker, &kept).await?;
         let other = run(environment, IDENTITY).await?;
         ensure!(identity.lines().all(|line| !other.contains(line)), "two machines share a part of\n{identity}");
+        // This is last, because the add-on is pulled and has `kube-` in its name, like the images of kubeadm.
+        network_policy::install(environment, shape).await?;
+        network_policy::check(environment, shape, [&control_plane, &worker], TIMEOUT / 4, progress).await?;
         invariants::hold(environment, shape).await?;
         steps::delete_within(environment, shape, TIMEOUT, progress).await?;
     }
