@@ -1,6 +1,7 @@
 # Objects that the cluster templates refer to. Replace the values, and apply the file in the namespace of the cluster
 # before the cluster. Quote names that YAML would read as something else, such as "310" or "Hall #2". The provider
-# documentation describes all fields.
+# documentation describes all fields. Remove the Secret from this file if it exists already. Use `kubectl apply
+# --server-side`, which does not copy the password into an annotation.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -11,10 +12,11 @@ stringData:
     capi
   authKey: |-
     password of the user
-  userType: interconnect # or domain
-  site: "" # ID of the site, if the user has access to several
-  caBundle: "" # certificates of the site's authority in PEM format; empty for the public authorities
-  insecureSkipTLSVerify: "false" # "true" accepts any certificate
+  # userType: domain # instead of interconnect
+  # site: "5A1C0D3E" # ID of the site, if the user has access to several
+  # insecureSkipTLSVerify: "true" # accepts any certificate
+  # caBundle: | # certificates of the site's authority, instead of the public authorities
+  #   -----BEGIN CERTIFICATE-----
 ---
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
 kind: DCSIpHostnamePool

@@ -143,8 +143,8 @@ fn values(environment: &Environment, shape: &Shape) -> Result<Vec<(&'static str,
         ("https://10.0.0.1:7443", network.endpoint()),
         ("10.0.1.", subnet.trim_end_matches('0').to_owned()),
         ("\"node-v1.37.0\"", format!("\"basalt-node-{next}\"")),
-        ("=node-v1.36.3", "=basalt-node".to_owned()),
-        ("v1.36.3", shape.version.clone()),
+        ("=basalt-node-v1.36.8-20261201-093000-verified", "=basalt-node".to_owned()),
+        ("v1.36.8", shape.version.clone()),
         ("v1.37.0", next),
     ];
     let others = [
