@@ -10,6 +10,7 @@ mod generate;
 mod image;
 mod qemu;
 mod release;
+mod shipped;
 mod terms;
 mod test;
 

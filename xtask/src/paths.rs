@@ -34,6 +34,11 @@ pub fn image_share() -> PathBuf {
     cache().join("image-share")
 }
 
+/// File with the full name of an image in [`image_share`], which ends with its build ID.
+pub fn image_name(image: &str) -> PathBuf {
+    image_share().join(format!("{image}.name"))
+}
+
 /// Directory with the logs and state of a run: `target/e2e/<name>`.
 pub fn run_dir(name: &str) -> PathBuf {
     target().join("e2e").join(name)

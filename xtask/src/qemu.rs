@@ -9,7 +9,11 @@ use std::{
 use anyhow::{Context, Result};
 use clap::Parser;
 use sha2::{Digest, Sha256};
-use xtask::{command, packages, paths, progress::Progress, toolchain};
+use xtask::{
+    command, packages, paths,
+    progress::Progress,
+    toolchain::{self, exact::Exact},
+};
 
 use crate::{
     environment::Prepared,
@@ -33,35 +37,52 @@ struct Arguments {
 pub fn prepare(prepared: &Prepared, definition: Definition, progress: &Progress) -> Result<()> {
     packages::require(PACKAGES, progress)?;
     let (inputs, stamp) =
-        (inputs(prepared, definition)?, paths::image_share().join(format!("{}.inputs", definition.1)));
+        (inputs(prepared, definition, progress)?, paths::image_share().join(format!("{}.inputs", definition.1)));
     if fs::read_to_string(&stamp).is_ok_and(|built| built == inputs) {
         return Ok(());
     }
     progress.line(format!("Building the image {}. This takes some minutes.", definition.1));
+    remove_builds(definition)?;
     let mut registry = prepared.registry().stdout(Stdio::piped()).spawn().context("cannot start the simulator")?;
     let url = registry.stdout.take().and_then(|output| BufReader::new(output).lines().next()?.ok());
     let built = url.context("the image registry has not started").and_then(|url| {
         let (version, share) = (toolchain::version_of("kubernetes")?, paths::image_share().display().to_string());
         let arguments = ["image", "--kubernetes-version", &version, "--pull-from", &url, "--output", &share];
-        image::build(definition, &Arguments::try_parse_from(arguments)?.options, progress)
+        let options = image::Options { is_for_tests: true, ..Arguments::try_parse_from(arguments)?.options };
+        image::build(definition, &options, progress)
     });
     registry.kill()?;
     registry.wait()?;
-    built?;
+    let (name, _) = built?;
+    fs::write(paths::image_name(definition.1), name)?;
     Ok(fs::write(stamp, inputs)?)
 }
 
+/// Removes the earlier builds of an image from the share, because each has another name.
+fn remove_builds((_, name): Definition) -> Result<()> {
+    fs::create_dir_all(paths::image_share())?;
+    for entry in fs::read_dir(paths::image_share())? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(name) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns a digest of a definition, of the code that builds it, and of the names of the pinned programs.
-fn inputs(prepared: &Prepared, (directory, _): Definition) -> Result<String> {
+fn inputs(prepared: &Prepared, (directory, _): Definition, progress: &Progress) -> Result<String> {
     let mut git = Command::new("git");
     git.current_dir(paths::workspace()).args(["ls-files", "--cached", "--others", "--exclude-standard"]);
     let mut digest = Sha256::new();
-    for file in command::output(git.args([directory, "infra-dcs/image/common", "xtask/src/image"]))?.lines() {
+    git.args([directory, "infra-dcs/image/common", "xtask/src/image", "xtask/src/shipped"]);
+    for file in command::output(&mut git)?.lines() {
         digest.update(file);
         digest.update(fs::read(paths::workspace().join(file)).unwrap_or_default());
     }
     for program in ["kubeadm", "containerd", "etcd", "coredns"] {
         digest.update(fs::canonicalize(prepared.tool(program))?.as_os_str().as_encoded_bytes());
     }
+    digest.update(Exact::runc().program("runc", "amd64", progress)?.as_os_str().as_encoded_bytes());
     Ok(format!("{:x}", digest.finalize()))
 }

@@ -1,11 +1,13 @@
 //! VM templates with a disk image, whose VMs are QEMU guests.
 
+use std::fs;
+
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{paths, progress::Progress};
 
-use crate::{cluster::Shape, demo, environment::Environment, process};
+use crate::{cluster::Shape, environment::Environment, process};
 
 /// Address under which the site finds [`paths::image_share`]. The simulator reads the directory, and connects to nothing.
 const SHARE: &str = "nas.invalid:/images";
@@ -13,6 +15,11 @@ const SHARE: &str = "nas.invalid:/images";
 /// Adds the share with the images to the inventory of a site.
 pub fn add_share(inventory: &mut Value) {
     inventory["shares"] = json!([{"address": SHARE, "directory": paths::image_share()}]);
+}
+
+/// Returns the name of the files of an image, with its version and build ID.
+pub fn full_name(image: &str) -> Result<String> {
+    fs::read_to_string(paths::image_name(image)).with_context(|| format!("the image {image} is not built"))
 }
 
 /// Imports an image as the manual describes it, and returns the name of the VM template.
@@ -23,7 +30,7 @@ pub async fn import(
     firmware: &str,
     progress: &Progress,
 ) -> Result<String> {
-    let file = format!("{image}-{}", demo::pinned_version()?);
+    let file = full_name(image)?;
     let name = format!("{file}-{firmware}");
     let stage = progress.stage(format!("importing {name}"));
     let secret = shape.objects()?.into_iter().find(|object| object["kind"] == "Secret").context("no Secret")?;

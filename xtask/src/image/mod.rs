@@ -1,5 +1,7 @@
 //! `cargo xtask image`: builds the node image that `infra-dcs/image` defines.
 
+mod contents;
+mod given;
 mod mkosi;
 mod output;
 mod preload;
@@ -15,7 +17,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use xtask::{command, packages, paths, progress::Progress};
 
-use self::{mkosi::Mkosi, programs::Programs};
+use self::{contents::Contents, mkosi::Mkosi, programs::Programs};
+use crate::shipped::{authorities, debian};
 
 /// Directory with the mkosi definition of an image, and the beginning of the names of its files.
 pub type Definition = (&'static str, &'static str);
@@ -23,8 +26,9 @@ pub type Definition = (&'static str, &'static str);
 /// The image that users get.
 pub const NODE_IMAGE: Definition = ("infra-dcs/image", "basalt-node");
 
-/// Programs that every build needs, and their Debian packages.
+/// Programs and files that every build needs, and their Debian packages.
 const TOOLS: &[(&str, &str)] = &[
+    debian::KEYRING,
     ("mmdebstrap", "mmdebstrap"),
     ("python3", "python3"),
     ("qemu-img", "qemu-utils"),
@@ -37,7 +41,7 @@ const TOOLS: &[(&str, &str)] = &[
 #[command(after_help = "\
 Examples:
   cargo xtask image --kubernetes-version v1.36.8
-  cargo xtask image --kubernetes-version v1.36.4 --programs ./bin --image-archive kubeadm-images.tar
+  cargo xtask image --kubernetes-version v1.36.4 --programs ./downloads --image-archive kubeadm-images.tar
   cargo xtask image --kubernetes-version v1.36.8 --guest-tools vmtools.tar.bz2 --ca company.crt --package tcpdump
 
 The build needs root on x86-64 Linux, and a Debian mirror. `basalt-dcs-adapter import` makes a VM template of the \
@@ -46,10 +50,13 @@ pub struct Options {
     /// Kubernetes version of the nodes, such as v1.36.8. Versions that are not pinned need --programs
     #[arg(long, value_name = "VERSION")]
     pub kubernetes_version: String,
-    /// Directory with kubeadm, kubelet, kubectl, containerd, containerd-shim-runc-v2 and ctr for x86-64 [default: build
-    /// the pinned versions]
+    /// Directory with upstream's downloads of kubeadm, kubelet, kubectl, containerd and runc for x86-64, and their
+    /// checksum files [default: build the pinned versions from source]
     #[arg(long, value_name = "DIR")]
     pub programs: Option<PathBuf>,
+    /// Whether the image gets the programs of the test platform.
+    #[arg(skip)]
+    pub is_for_tests: bool,
     #[command(flatten, next_help_heading = "Container images")]
     pub preload: preload::Options,
     #[command(flatten, next_help_heading = "Additions")]
@@ -76,7 +83,8 @@ pub struct Additions {
     /// Directory whose content is copied over the root of the image. Can be repeated
     #[arg(long, value_name = "DIR")]
     files: Vec<PathBuf>,
-    /// Certificate authority in PEM format that nodes trust, for example that of a registry. Can be repeated
+    /// Certificate authority in PEM format that nodes and the build trust, for example that of a registry or of
+    /// --mirror. Can be repeated
     #[arg(long, value_name = "FILE")]
     ca: Vec<PathBuf>,
     /// Huawei's guest tools: the archive vmtools-VERSION.tar.bz2 of the site [default: qemu-guest-agent]
@@ -96,7 +104,7 @@ fn package_name(text: &str) -> Result<String, String> {
 
 /// Builds the node image, and prints its files.
 pub fn run(options: &Options, progress: &Progress) -> Result<()> {
-    let files = build(NODE_IMAGE, options, progress)?;
+    let (_, files) = build(NODE_IMAGE, options, progress)?;
     for file in files {
         println!("{:>6} MiB  {}", fs::metadata(&file)?.len().div_ceil(1 << 20), file.display());
     }
@@ -104,11 +112,12 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// Builds an image, and returns its files.
-pub fn build((definition, name): Definition, options: &Options, progress: &Progress) -> Result<Vec<PathBuf>> {
+/// Builds an image, and returns its name and its files.
+pub fn build((definition, name): Definition, options: &Options, progress: &Progress) -> Result<(String, Vec<PathBuf>)> {
     let definition = &paths::workspace().join(definition);
     let version = programs::version(&options.kubernetes_version)?;
-    let source = Programs::select(&version, options.programs.as_deref())?;
+    let source =
+        if options.is_for_tests { Programs::Test } else { Programs::select(&version, options.programs.as_deref())? };
     options.additions.check()?;
     ensure!(
         cfg!(all(target_os = "linux", target_arch = "x86_64")),
@@ -120,20 +129,25 @@ pub fn build((definition, name): Definition, options: &Options, progress: &Progr
     let (work, _lock) = work_directory()?;
     let tree = work.join("tree");
     options.additions.copy_to(&tree)?;
-    let kubeadm = source.install(&version, &tree, progress)?;
-    preload::install(&kubeadm, &version, &options.preload, &tree, progress)?;
+    let bin = tree.join(programs::DIRECTORY);
+    let files = source.files(&options.additions.files, &work.join("unpacked"), progress)?;
+    let programs = programs::install(files, &version, &bin, progress)?;
+    let images = preload::install(&bin.join("kubeadm"), &version, &options.preload, &tree, progress)?;
+    let build_id = contents::build_id(&programs)?;
 
     let mut packages = options.additions.packages.clone();
     packages.extend(options.additions.guest_tools.is_none().then(|| "qemu-guest-agent".to_owned()));
     let trees = [&[tree][..], &options.additions.files].concat();
-    let built = Mkosi::install(&options.mirror, progress)?.build(definition, &trees, &packages, &work, progress)?;
+    let mkosi = Mkosi::install(&options.mirror, &options.additions.ca, &work, progress)?;
+    let built = mkosi.build(definition, &trees, &packages, &build_id, progress)?;
 
     let directory = options.output.clone().unwrap_or_else(|| paths::workspace().join("target/image"));
     // Sites refuse a plus sign in the name of a file.
-    let name = format!("{name}-{}", version.replace('+', "_"));
-    let files = output::write(&built, options.disk_size, &work.join("tree"), &directory, &name, progress)?;
+    let name = format!("{name}-{}-{build_id}", version.replace('+', "_"));
+    let contents = Contents { build_id, status: built.status, programs, images, additions: &options.additions };
+    let files = output::write(&built.disk, options.disk_size, &contents, &directory, &name, progress)?;
     fs::remove_dir_all(&work)?;
-    Ok(files)
+    Ok((name, files))
 }
 
 /// Returns an empty directory in the cache, and the lock that keeps other builds out of the cache.
@@ -163,7 +177,7 @@ impl Additions {
             let shown = directory.display();
             ensure!(directory.is_dir(), "--files: {shown} is not a directory; name one with paths such as etc/motd");
         }
-        self.authorities()?;
+        authorities::read(&self.ca)?;
         if let Some(archive) = &self.guest_tools {
             let shown = archive.display();
             let cure = "use the archive vmtools-VERSION.tar.bz2 from the tools CD of the site";
@@ -178,29 +192,8 @@ impl Additions {
         Ok(())
     }
 
-    /// Returns each certificate of the `--ca` files in PEM format. Debian's trust store needs a file for each.
-    fn authorities(&self) -> Result<Vec<String>> {
-        const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-        const END: &str = "-----END CERTIFICATE-----";
-        let mut all = Vec::new();
-        for file in &self.ca {
-            let shown = file.display();
-            let bytes = fs::read(file).with_context(|| format!("--ca: cannot read {shown}"))?;
-            let text = String::from_utf8_lossy(&bytes).replace('\r', "");
-            // Only certificates are copied, and never a key in the same file.
-            let bodies = text.split(BEGIN).skip(1).filter_map(|rest| Some(rest.split_once(END)?.0));
-            let found: Vec<_> = bodies.map(|body| format!("{BEGIN}{body}{END}\n")).collect();
-            ensure!(
-                !found.is_empty(),
-                "--ca: {shown} has no certificate in PEM format; convert one in DER format with `openssl x509 -inform der`"
-            );
-            all.extend(found);
-        }
-        Ok(all)
-    }
-
     fn copy_to(&self, tree: &Path) -> Result<()> {
-        for (index, certificate) in self.authorities()?.iter().enumerate() {
+        for (index, certificate) in authorities::read(&self.ca)?.iter().enumerate() {
             write(tree, &format!("usr/local/share/ca-certificates/image-{index}.crt"), certificate)?;
         }
         if let Some(archive) = &self.guest_tools {

@@ -1,49 +1,40 @@
 //! Converts a built disk to the files that users get.
 
 use std::{
-    fs, io,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
-use sha2::{Digest, Sha256};
 use xtask::{command, paths, progress::Progress};
 
-use super::{mkosi::Built, preload};
+use super::contents::Contents;
+use crate::shipped::{cyclonedx, sha256};
 
-/// Writes all files of an image, and returns their paths. `tree` has its preloaded container images.
+/// Writes all files of an image, and returns their paths.
 pub fn write(
-    built: &Built,
+    raw_disk: &Path,
     gib: u32,
-    tree: &Path,
+    contents: &Contents<'_>,
     directory: &Path,
     name: &str,
     progress: &Progress,
 ) -> Result<Vec<PathBuf>> {
     let stage = progress.stage("qcow2, OVF and checksums");
     fs::create_dir_all(directory).with_context(|| format!("--output: cannot create {}", directory.display()))?;
-    let files = ["qcow2", "ovf", "mf", "packages", "sha256"].map(|extension| format!("{name}.{extension}"));
-    let ([qcow2, ovf, manifest, packages, checksums], vhd) = (&files, &format!("{name}-vda.vhd"));
+    let files = ["qcow2", "ovf", "mf", "packages", "cdx.json", "sha256"].map(|extension| format!("{name}.{extension}"));
+    let ([qcow2, ovf, manifest, packages, materials, checksums], vhd) = (&files, &format!("{name}-vda.vhd"));
     let path = |file: &str| directory.join(file);
-    // The checksums are written last, so they exist only beside complete files.
-    if path(checksums).exists() {
-        fs::remove_file(path(checksums))?;
-    }
 
     let bytes = u64::from(gib) << 30;
-    let disk = fs::OpenOptions::new().write(true).open(&built.disk)?;
+    let disk = fs::OpenOptions::new().write(true).open(raw_disk)?;
     ensure!(disk.metadata()?.len() <= bytes, "--disk-size: the image does not fit into {gib} GiB; raise it");
     disk.set_len(bytes)?;
     // Without force_size, the size of a VHD is rounded to a disk geometry.
     for (file, format) in [(qcow2, &["qcow2"][..]), (vhd, &["vpc", "-o", "subformat=dynamic,force_size=on"])] {
         let mut convert = Command::new("qemu-img");
-        convert
-            .args(["convert", "-f", "raw", "-O"])
-            .args(format)
-            .arg(&built.disk)
-            .arg(std::path::absolute(path(file))?);
+        convert.args(["convert", "-f", "raw", "-O"]).args(format).arg(raw_disk).arg(std::path::absolute(path(file))?);
         command::run(&mut convert, &stage)?;
     }
     let descriptor = fs::read_to_string(paths::workspace().join("infra-dcs/image/template.ovf"))?
@@ -52,11 +43,11 @@ pub fn write(
         .replace("@FILE_BYTES@", &fs::metadata(path(vhd))?.len().to_string())
         .replace("@DISK_GIB@", &gib.to_string());
     fs::write(path(ovf), descriptor)?;
-    let images = fs::read_to_string(tree.join(preload::DIRECTORY).join("names"))?;
-    fs::write(path(packages), package_list(&serde_json::from_slice(&fs::read(&built.manifest)?)?, &images))?;
+    fs::write(path(packages), contents.list())?;
+    cyclonedx::write(&path(materials), &contents.materials(name)?)?;
 
     let (mut ovf_lines, mut lines) = (String::new(), String::new());
-    for file in [qcow2, ovf, vhd, packages] {
+    for file in [qcow2, ovf, vhd, packages, materials] {
         let digest = sha256(&path(file))?;
         if file == ovf || file == vhd {
             ovf_lines.push_str(&format!("SHA256({file})= {digest}\n"));
@@ -64,25 +55,8 @@ pub fn write(
         lines.push_str(&format!("{digest}  {file}\n"));
     }
     fs::write(path(manifest), ovf_lines)?;
+    // The checksums are written last, so they exist only beside complete files.
     fs::write(path(checksums), lines)?;
     stage.done("");
-    Ok([qcow2, ovf, vhd, manifest, packages, checksums].map(|file| path(file)).into())
-}
-
-/// Returns a line for each Debian package and each container image.
-fn package_list(manifest: &Value, images: &str) -> String {
-    let packages = manifest["packages"].as_array().into_iter().flatten().map(|package| {
-        let text = |key: &str| package[key].as_str().unwrap_or_default();
-        format!("deb\t{}\t{}\n", text("name"), text("version"))
-    });
-    let images = images.lines().filter_map(|image| image.rsplit_once(':'));
-    packages.chain(images.map(|(name, tag)| format!("image\t{name}\t{tag}\n"))).collect()
-}
-
-/// Returns the SHA-256 digest of a file in hexadecimal.
-pub fn sha256(file: &Path) -> Result<String> {
-    let mut digest = Sha256::new();
-    let mut content = fs::File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
-    io::copy(&mut content, &mut digest)?;
-    Ok(format!("{:x}", digest.finalize()))
+    Ok([qcow2, ovf, vhd, manifest, packages, materials, checksums].map(|file| path(file)).into())
 }

@@ -1,6 +1,6 @@
 //! Static binaries that do not depend on the directory they are built in.
 
-use std::{env, fs, path::PathBuf, process::Command};
+use std::{env, path::PathBuf, process::Command};
 
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
@@ -31,7 +31,8 @@ impl Architecture {
         }
     }
 
-    fn compiler(self) -> &'static str {
+    /// Returns the name of the C compiler.
+    pub fn compiler(self) -> &'static str {
         match self {
             Self::Amd64 if env::consts::ARCH == "x86_64" => "gcc",
             Self::Arm64 if env::consts::ARCH == "aarch64" => "gcc",
@@ -124,10 +125,4 @@ fn remapped_paths() -> Result<[(String, &'static str); 3]> {
         (paths::target().display().to_string(), "/target"),
         (cargo.display().to_string(), "/cargo"),
     ])
-}
-
-/// Returns the certificate authorities that this machine trusts.
-pub fn ca_certificates() -> Result<String> {
-    const FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
-    fs::read_to_string(FILE).with_context(|| format!("cannot read {FILE}; install the package ca-certificates"))
 }

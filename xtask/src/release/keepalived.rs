@@ -11,13 +11,17 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use oci_image::{Compression, Image, Layer};
-use serde_json::{Value, json};
+use serde_json::json;
 use xtask::{command, packages, paths, progress::Progress};
 
 use super::binaries::Architecture;
+use crate::shipped::{
+    cyclonedx,
+    debian::{self, Package},
+};
 
 /// Name and number of Debian's release.
-const DEBIAN: (&str, u8) = ("bookworm", 12);
+const DEBIAN: (&str, &str) = ("bookworm", "12");
 /// `base-files` has the texts of the common licenses.
 const PACKAGES: &str = "keepalived,curl,dash,base-files";
 const PROGRAMS: [&str; 3] = ["usr/sbin/keepalived", "usr/bin/curl", "bin/sh"];
@@ -32,7 +36,9 @@ pub fn write(
     mirror: &[String],
     progress: &Progress,
 ) -> Result<()> {
-    packages::require(&[("mmdebstrap", "mmdebstrap"), ("dpkg-deb", "dpkg"), ("readelf", "binutils")], progress)
+    debian::warn_without_security_updates(mirror, DEBIAN.0, progress);
+    let tools = [("mmdebstrap", "mmdebstrap"), ("dpkg-deb", "dpkg"), ("readelf", "binutils"), debian::KEYRING];
+    packages::require(&tools, progress)
         .context("cannot build the image of the internal load balancer; --without-load-balancer leaves it out")?;
     let (mut images, mut components) = (Vec::new(), Vec::new());
     for &architecture in architectures {
@@ -43,9 +49,9 @@ pub fn write(
             layer = layer.file(path, root.join(file));
         }
         for package in owners(&root, &files.into_values().collect())? {
-            let copyright = root.join("usr/share/doc").join(&package.name).join("copyright");
-            layer = layer.text(&format!("licenses/{}", package.name), 0o644, &read(&copyright)?);
-            components.push(package.component());
+            let copyright = root.join("usr/share/doc").join(package.field("Package")).join("copyright");
+            layer = layer.text(&format!("licenses/{}", package.field("Package")), 0o644, &read(&copyright)?);
+            components.push(package.component(("debian", DEBIAN.1)));
         }
         for file in super::files(&root.join("usr/share/common-licenses"))? {
             layer = layer.text(&file.strip_prefix(&root)?.to_string_lossy(), 0o644, &read(&file)?);
@@ -58,12 +64,8 @@ pub fn write(
         images.push(Image { architecture: architecture.go_name(), config, layer, compression: Compression::Gzip });
     }
     super::write_layout(output, (name, version), images, progress)?;
-    let materials = json!({
-        "bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1, "components": components,
-        "metadata": {"component": {"type": "container", "name": name, "version": version}},
-    });
-    let file = output.join("images").join(format!("{name}-{version}.cdx.json"));
-    fs::write(&file, format!("{materials:#}\n")).with_context(|| format!("cannot write {}", file.display()))
+    let materials = cyclonedx::document(&json!({"type": "container", "name": name, "version": version}), &components);
+    cyclonedx::write(&output.join("images").join(format!("{name}-{version}.cdx.json")), &materials)
 }
 
 fn read(file: &Path) -> Result<String> {
@@ -149,23 +151,6 @@ fn resolve(root: &Path, path: &str) -> Result<PathBuf> {
     bail!("{path} is a loop of symbolic links")
 }
 
-/// A Debian package.
-struct Package {
-    name: String,
-    version: String,
-    architecture: String,
-}
-
-impl Package {
-    fn component(&self) -> Value {
-        let Self { name, version, architecture } = self;
-        let escape = |text: &str| text.replace(':', "%3A").replace('+', "%2B");
-        let qualifiers = format!("arch={architecture}&distro=debian-{}", DEBIAN.1);
-        let purl = format!("pkg:deb/debian/{}@{}?{qualifiers}", escape(name), escape(version));
-        json!({"type": "library", "name": name, "version": version, "purl": purl})
-    }
-}
-
 /// Returns the packages that these files are from.
 fn owners(root: &Path, files: &BTreeSet<PathBuf>) -> Result<Vec<Package>> {
     let (mut found, mut remaining) = (Vec::new(), files.clone());
@@ -177,12 +162,7 @@ fn owners(root: &Path, files: &BTreeSet<PathBuf>) -> Result<Vec<Package>> {
             remaining.remove(Path::new(path));
         }
         if remaining.len() < before {
-            let field = |name: &str| dpkg(&["--show", &format!("--showformat=${{{name}}}")]);
-            found.push(Package {
-                name: field("Package")?,
-                version: field("Version")?,
-                architecture: field("Architecture")?,
-            });
+            found.push(Package(dpkg(&["--field"])?));
         }
     }
     ensure!(remaining.is_empty(), "no package has {remaining:?}");

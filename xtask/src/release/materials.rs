@@ -1,4 +1,4 @@
-//! Software bills of materials in the format `CycloneDX`: the crates in each binary.
+//! Software bills of materials in the format `CycloneDX`: the crates in each binary, and the rest of its image.
 
 use std::{
     fs,
@@ -7,15 +7,20 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use serde_json::Value;
 use xtask::{command, paths, progress::Progress, providers};
+
+use crate::shipped::cyclonedx;
 
 /// Version of the tool, `cargo-cyclonedx`.
 const VERSION: &str = "0.5.10";
 
-/// Writes `<binary>-<version>.cdx.json` for each of these binaries.
+/// Writes `<binary>-<version>.cdx.json` for each of these binaries. `others` returns what the image of a binary has
+/// besides crates.
 pub fn write<'a>(
     directory: &Path,
     binaries: impl Iterator<Item = (&'a str, &'a str)> + Clone,
+    others: impl Fn(&str) -> Result<Vec<Value>>,
     progress: &Progress,
 ) -> Result<()> {
     let tool = tool(progress)?;
@@ -38,7 +43,10 @@ pub fn write<'a>(
                 let text =
                     fs::read_to_string(&document).with_context(|| format!("cannot read {}", document.display()))?;
                 let text = text.replace(&paths::workspace().display().to_string(), "/basalt");
-                fs::write(directory.join(format!("{name}-{version}.cdx.json")), text)?;
+                let mut materials: Value = serde_json::from_str(&text)?;
+                let components = materials["components"].as_array_mut().context("cargo-cyclonedx lists no crates")?;
+                components.extend(others(name)?);
+                cyclonedx::write(&directory.join(format!("{name}-{version}.cdx.json")), &materials)?;
             }
             if document.exists() {
                 fs::remove_file(&document)?;

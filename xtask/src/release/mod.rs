@@ -1,6 +1,8 @@
 //! `cargo xtask release`: builds everything that an installation of the providers needs.
 
 mod binaries;
+mod etcd;
+mod host;
 mod keepalived;
 mod materials;
 
@@ -12,7 +14,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use oci_image::{Compression, Image, Layer};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use xtask::{
     paths,
@@ -23,6 +25,7 @@ use xtask::{
 };
 
 use self::binaries::Architecture;
+use crate::shipped::{Program, cyclonedx};
 
 /// Plugin for kubectl, which is released as a binary.
 const PLUGIN: &str = "kubectl-basalt";
@@ -53,6 +56,46 @@ pub struct Options {
     /// security updates]
     #[arg(long, env = "BASALT_DEBIAN_MIRROR", value_name = "MIRROR")]
     mirror: Vec<String>,
+    /// Directory with upstream's archives of etcd 3.5, 3.6 and 3.7 and their checksum files, for the add-on for backups
+    /// [default: build the pinned versions from source]
+    #[arg(long, value_name = "DIR")]
+    etcd: Option<PathBuf>,
+    /// Certificate authority in PEM format that the images trust besides the public ones. Can be repeated
+    #[arg(long, value_name = "FILE")]
+    ca: Vec<PathBuf>,
+}
+
+/// The content of images besides the binaries of this project.
+struct Additions {
+    certificates: String,
+    etcd: Vec<(Architecture, Program)>,
+}
+
+impl Additions {
+    fn new(options: &Options, has_backup: bool, architectures: &[Architecture], progress: &Progress) -> Result<Self> {
+        let certificates = host::certificates(&options.ca, progress)?;
+        let mut etcd = Vec::new();
+        for &architecture in architectures.iter().filter(|_| has_backup) {
+            let programs = etcd::programs(options.etcd.as_deref(), architecture, progress)?;
+            etcd.extend(programs.into_iter().map(|program| (architecture, program)));
+        }
+        Ok(Self { certificates, etcd })
+    }
+
+    fn programs(&self, image: &str) -> &[(Architecture, Program)] {
+        if image == BACKUP.images[0].0 { &self.etcd } else { &[] }
+    }
+
+    /// Describes the additions to an image for its bill of materials.
+    fn components(&self, image: &str, architectures: &[Architecture]) -> Result<Vec<Value>> {
+        let mut components = host::components(&self.certificates, architectures)?;
+        for (architecture, program) in self.programs(image) {
+            let mut component = cyclonedx::program(program)?;
+            component["bom-ref"] = json!(format!("{}/{}", architecture.go_name(), program.name));
+            components.push(component);
+        }
+        Ok(components)
+    }
 }
 
 /// Builds the release of the selected providers.
@@ -79,7 +122,8 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
     repository::write(&output, &selected, registry, &kubectl)?;
     stage.done(output.display().to_string());
     if !options.manifests_only {
-        let certificates = binaries::ca_certificates()?;
+        let has_backup = selected.iter().any(|(provider, _)| **provider == BACKUP);
+        let additions = Additions::new(options, has_backup, &architectures, progress)?;
         for (provider, version) in &selected {
             if let Some(name) = provider.load_balancer_image.filter(|_| !options.without_load_balancer) {
                 keepalived::write(&output, (name, version), &architectures, &options.mirror, progress)?;
@@ -91,16 +135,16 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
         let binaries = binaries::build(names, &architectures, progress)?;
         for (architecture, directory) in &binaries {
             // `basalt-backup export` runs where no management cluster is left.
-            let backup = selected.iter().any(|(provider, _)| **provider == BACKUP).then_some(BACKUP.images[0].0);
+            let backup = has_backup.then_some(BACKUP.images[0].0);
             for program in iter::once(PLUGIN).chain(backup) {
                 fs::copy(directory.join(program), output.join(format!("{program}-linux-{}", architecture.go_name())))?;
             }
         }
         for ((name, path), version) in images() {
-            write_image(&output, (name, version), path, &certificates, &binaries, progress)?;
+            write_image(&output, (name, version), path, &additions, &binaries, progress)?;
         }
         let names = images().map(|((name, _), version)| (*name, version.as_str()));
-        materials::write(&output.join("images"), names, progress)?;
+        materials::write(&output.join("images"), names, |name| additions.components(name, &architectures), progress)?;
     }
     write_checksums(&output)?;
     if registry == DEFAULT_REGISTRY {
@@ -124,23 +168,19 @@ fn write_image(
     output: &Path,
     (name, version): (&str, &str),
     path: &str,
-    certificates: &str,
+    additions: &Additions,
     binaries: &[(Architecture, PathBuf)],
     progress: &Progress,
 ) -> Result<()> {
     let mut images = Vec::new();
     for (architecture, directory) in binaries {
         let mut layer = Layer::with_accounts()
-            .text("etc/ssl/certs/ca-certificates.crt", 0o644, certificates)
+            .text(host::BUNDLE, 0o644, &additions.certificates)
             .text("licenses/LICENSE", 0o644, include_str!("../../../LICENSE"))
             .text("licenses/Cargo.lock", 0o644, include_str!("../../../Cargo.lock"))
             .file(path, directory.join(name));
-        if name == BACKUP.images[0].0 {
-            for (path, program) in
-                toolchain::etcd::programs(toolchain::etcd::ALL, Some(architecture.go_name()), progress)?
-            {
-                layer = layer.file(&format!("etcd/{path}"), program);
-            }
+        for (_, program) in additions.programs(name).iter().filter(|(built_for, _)| built_for == architecture) {
+            layer = layer.file(&program.name, program.file.clone());
         }
         let config = json!({
             "User": "65532:65532",

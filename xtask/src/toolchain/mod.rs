@@ -3,9 +3,11 @@
 //!
 //! Each directory in `e2e/toolchain/` contains a `go.mod` and `go.sum`, which pin upstream's modules as Go `tool`
 //! dependencies. Binaries are cached by the content of these files and the build settings. The modules of an
-//! environment pin the same versions of the libraries that they share, so that Go compiles those once.
+//! environment pin the same versions of the libraries that they share, so that Go compiles those once. Programs
+//! for users are built by [`exact`] instead.
 
 pub mod etcd;
+pub mod exact;
 
 use std::{
     env, fs, iter, panic,
@@ -54,6 +56,7 @@ pub struct Module {
     omits: &'static [&'static str],
 }
 
+#[derive(Clone, Copy)]
 enum Stamp {
     None,
     /// Sets `gitVersion`, `gitMajor`, `gitMinor` and `gitTreeState` in this package. Cluster API rejects the version of
@@ -288,39 +291,16 @@ impl Module {
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let path = dir.join(binary);
         if !path.is_file() {
-            self.build(binary, package, &dir, (build, None), progress)?;
+            self.build(binary, package, &dir, build, progress)?;
         }
         Ok(path)
     }
 
-    fn build(
-        &self,
-        binary: &str,
-        package: &str,
-        into: &Path,
-        (profile, architecture): (Build, Option<&str>),
-        progress: &Progress,
-    ) -> Result<()> {
+    fn build(&self, binary: &str, package: &str, into: &Path, profile: Build, progress: &Progress) -> Result<()> {
         let stage = progress.stage(format!("go build {binary}"));
         let part = into.join(format!(".{binary}.part"));
-        // The base of the guest image waits for the build of Rust, which therefore has priority.
-        let mut build = command::background("go");
-        build
-            .current_dir(self.source())
-            .env("CGO_ENABLED", "0")
-            .envs(architecture.map(|name| ("GOARCH", name)))
-            .env("GOTOOLCHAIN", "local")
-            .env("GOFLAGS", "-buildvcs=false")
-            // Fewer garbage collections in the compiler.
-            .env("GOGC", "400")
-            .args(["build", "-v", "-mod=readonly", "-trimpath"])
-            .args(profile.go_flags())
-            .args(["-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
-            .arg(&part);
-        // Packages alone keep a few cores busy, and threads within a compiler would cost a tenth more CPU time.
-        if thread::available_parallelism().is_ok_and(|cores| cores.get() <= 4) {
-            build.args(["-toolexec", "env GOMAXPROCS=1"]);
-        }
+        let mut build = go_build(&self.source(), profile);
+        build.args(["-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"]).arg(&part);
         build.arg(if self.omits.is_empty() { package.into() } else { self.write_main(into)? });
         command::run(&mut build, &stage).with_context(|| format!("building {binary} from {}", self.folder))?;
         fs::rename(&part, into.join(binary))?;
@@ -338,6 +318,26 @@ impl Module {
         fs::write(&path, source)?;
         Ok(path)
     }
+}
+
+/// Returns `go build` in the directory of a module, with the settings that all builds share.
+fn go_build(module: &Path, profile: Build) -> Command {
+    // The base of the guest image waits for the build of Rust, which therefore has priority.
+    let mut build = command::background("go");
+    build
+        .current_dir(module)
+        .env("CGO_ENABLED", "0")
+        .env("GOTOOLCHAIN", "local")
+        .env("GOFLAGS", "-buildvcs=false")
+        // Fewer garbage collections in the compiler.
+        .env("GOGC", "400")
+        .args(["build", "-v", "-mod=readonly", "-trimpath"])
+        .args(profile.go_flags());
+    // Packages alone keep a few cores busy, and threads within a compiler would cost a tenth more CPU time.
+    if thread::available_parallelism().is_ok_and(|cores| cores.get() <= 4) {
+        build.args(["-toolexec", "env GOMAXPROCS=1"]);
+    }
+    build
 }
 
 /// Returns the source directory of the module pinned in `e2e/toolchain/<folder>`. Downloads it if it is missing.

@@ -12,6 +12,7 @@ mod flavors;
 mod gitops;
 mod hardening;
 pub mod idle;
+mod image_contents;
 mod in_place;
 mod ipam;
 mod lifecycle;

@@ -11,7 +11,7 @@ use kube::{
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-use super::{hardening, mirror::Mirror, network_policy, pod_network, steps, workload::Kubectl};
+use super::{hardening, image_contents, mirror::Mirror, network_policy, pod_network, steps, workload::Kubectl};
 use crate::{
     cluster::Shape,
     environment::Environment,
@@ -66,6 +66,7 @@ pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progres
         set_worker_disks(&mut objects, &[DATA_PATH])?;
         let [control_plane, worker] = create(environment, shape, &objects, progress).await?;
         check(environment, shape, &worker, &[NODE_IMAGE, ANY_IMAGE].concat()).await?;
+        image_contents::check(environment, shape, &worker).await?;
         let run =
             async |environment: &Environment, script: &str| steps::run_on(environment, shape, &worker, script).await;
         let identity = run(environment, IDENTITY).await?;
