@@ -53,17 +53,17 @@ spec:
         host: |2-
           ${DCS_CONTROL_PLANE_HOST}
         port: ${DCS_CONTROL_PLANE_PORT:=6443}
-        # The next line is empty unless there is a VRRP router ID: ${DCS_CONTROL_PLANE_VRID:= }
-        ${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/vrid: }${DCS_CONTROL_PLANE_VRID}
+${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID}/}${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/
+        vrid: }${DCS_CONTROL_PLANE_VRID}
     - name: credentialsSecret
       value: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
-${DCS_IDENTITY/${DCS_IDENTITY:=-}/
+${DCS_IDENTITY/${DCS_IDENTITY}/}${DCS_IDENTITY/${DCS_IDENTITY:=-}/
     - name: identity # It replaces the Secret.
       value: !!str }${DCS_IDENTITY}
-${DCS_POD_SECURITY/${DCS_POD_SECURITY:=-}/
+${DCS_POD_SECURITY/${DCS_POD_SECURITY}/}${DCS_POD_SECURITY/${DCS_POD_SECURITY:=-}/
     - name: podSecurity
       value: }${DCS_POD_SECURITY}
-${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER}/}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
     - name: oidc
       value:
         issuer: |2-
@@ -75,23 +75,23 @@ ${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
         groupsClaim: |2-
           }${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_GROUPS_CLAIM:=groups}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
         ca: "}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CA_B64}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/"}
-${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+${DCS_REGISTRY/${DCS_REGISTRY}/}${DCS_REGISTRY/${DCS_REGISTRY:=-}/
     - name: registry
       value:
         name: |2-
           }${DCS_REGISTRY}${DCS_REGISTRY/${DCS_REGISTRY:=-}/
         ca: "}${DCS_REGISTRY/${DCS_REGISTRY:=-}/${DCS_REGISTRY_CA_B64}}${DCS_REGISTRY/${DCS_REGISTRY:=-}/"
         loginSecret: "}${DCS_REGISTRY/${DCS_REGISTRY:=-}/${DCS_REGISTRY_LOGIN_SECRET}}${DCS_REGISTRY/${DCS_REGISTRY:=-}/"}
-${DCS_PROXY/${DCS_PROXY:=-}/
+${DCS_PROXY/${DCS_PROXY}/}${DCS_PROXY/${DCS_PROXY:=-}/
     - name: proxy
       value:
         url: |2-
           }${DCS_PROXY}${DCS_PROXY/${DCS_PROXY:=-}/
         except: |2-
           }${DCS_PROXY/${DCS_PROXY:=-}/${DCS_NO_PROXY:=localhost}}
-    # The next two lines are empty unless there are addresses for Services.
-    ${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES:=-}/- name: serviceAddresses}
-      ${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES:=-}/value: }${DCS_SERVICE_ADDRESSES}
+${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES}/}${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES:=-}/
+    - name: serviceAddresses
+      value: }${DCS_SERVICE_ADDRESSES}
     - name: vmTemplate
       value: |2-
         ${DCS_VM_TEMPLATE}

@@ -46,20 +46,20 @@ spec:
     host: |2-
       ${DCS_CONTROL_PLANE_HOST}
     port: ${DCS_CONTROL_PLANE_PORT:=6443}
-    # The next line is empty unless there is a VRRP router ID: ${DCS_CONTROL_PLANE_VRID:= }
-    ${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/vrid: }${DCS_CONTROL_PLANE_VRID}
+${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID}/}${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/
+    vrid: }${DCS_CONTROL_PLANE_VRID}
     # `internal` if the variable is set, otherwise `external`. clusterctl has no other way to write a condition.
     type: ${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/internal #}external
   controlPlaneHA:
     enabled: ${DCS_CONTROL_PLANE_HA:=false}
   failureDomains: ${DCS_FAILURE_DOMAINS:=[]}
-  # The next line is empty unless there are addresses for Services.
-  ${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES:=-}/serviceAddresses: }${DCS_SERVICE_ADDRESSES}
+${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES}/}${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES:=-}/
+  serviceAddresses: }${DCS_SERVICE_ADDRESSES}
   credentialSecretRef:
     name: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
-  # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
-  ${DCS_IDENTITY/${DCS_IDENTITY:=-}/identityRef:}
-    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/name: !!str }${DCS_IDENTITY}
+${DCS_IDENTITY/${DCS_IDENTITY}/}${DCS_IDENTITY/${DCS_IDENTITY:=-}/
+  identityRef: # It replaces the Secret.
+    name: !!str }${DCS_IDENTITY}
   networkType: kube-ovn # has no effect
 ---
 apiVersion: controlplane.cluster.x-k8s.io/v1beta2
@@ -78,7 +78,7 @@ spec:
         name: ${CLUSTER_NAME}-control-plane
   kubeadmConfigSpec:
     format: ${DCS_BOOT_FORMAT:=ignition}
-${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
+${DCS_SSH_KEY/${DCS_SSH_KEY}/}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
     users:
     - name: boot
       sudo: ALL=(ALL) NOPASSWD:ALL
@@ -163,7 +163,7 @@ ${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
               warn: restricted
               audit: restricted
               enforce: ${DCS_POD_SECURITY:=privileged}
-${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/
+${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64}/}${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/
     -
       path: /etc/kubernetes/pki/oidc-ca.crt
       permissions: "0644"
@@ -183,7 +183,7 @@ ${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/
         tlsCipherSuites: [
           TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
           ]
-${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+${DCS_REGISTRY/${DCS_REGISTRY}/}${DCS_REGISTRY/${DCS_REGISTRY:=-}/
     -
       path: /etc/containerd/inside/setup.sh
       permissions: "0644"
@@ -227,7 +227,7 @@ ${DCS_REGISTRY/${DCS_REGISTRY:=-}/
       permissions: "0644"
       content: |2-
         }${DCS_REGISTRY}
-${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
+${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET}/}${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
     -
       path: /etc/containerd/inside/login
       permissions: "0600"
@@ -235,7 +235,7 @@ ${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
         secret:
           key: auth
           name: !!str }${DCS_REGISTRY_LOGIN_SECRET}
-${DCS_PROXY/${DCS_PROXY:=-}/
+${DCS_PROXY/${DCS_PROXY}/}${DCS_PROXY/${DCS_PROXY:=-}/
     -
       path: /etc/systemd/system/containerd.service.d/proxy.conf
       permissions: "0644"
@@ -250,11 +250,11 @@ ${DCS_PROXY/${DCS_PROXY:=-}/
         NO_PROXY=}${DCS_PROXY/${DCS_PROXY:=-}/${SERVICE_CIDR:=10.96.0.0/12}}${DCS_PROXY/${DCS_PROXY:=-}/,}${DCS_PROXY/${DCS_PROXY:=-}/${DCS_NO_PROXY:=localhost}}
     preKubeadmCommands:
     - sh /etc/containerd/registry-setup.sh || exit 1
-${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+${DCS_REGISTRY/${DCS_REGISTRY}/}${DCS_REGISTRY/${DCS_REGISTRY:=-}/
     - sh /etc/containerd/inside/setup.sh || exit 1}
-${DCS_PROXY/${DCS_PROXY:=-}/
+${DCS_PROXY/${DCS_PROXY}/}${DCS_PROXY/${DCS_PROXY:=-}/
     - systemctl daemon-reload && systemctl try-restart containerd || exit 1}
-${DCS_POD_SECURITY/${DCS_POD_SECURITY:=-}/
+${DCS_POD_SECURITY/${DCS_POD_SECURITY}/}${DCS_POD_SECURITY/${DCS_POD_SECURITY:=-}/
     - >-
       grep -Eq 'enforce: (privileged|baseline|restricted)$' /etc/kubernetes/policies/admission.yaml ||
       (echo 'error: DCS_POD_SECURITY must be privileged, baseline or restricted' >&2; false) || exit 1}
@@ -331,7 +331,7 @@ ${DCS_POD_SECURITY/${DCS_POD_SECURITY:=-}/
         - {name: service-account-extend-token-expiration, value: "false"}
         - name: kubelet-certificate-authority
           value: /etc/kubernetes/pki/ca.crt
-${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
+${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER}/}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
         - name: oidc-issuer-url
           value: |2-
             }${DCS_OIDC_ISSUER}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
@@ -348,7 +348,7 @@ ${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/
           value: "oidc:"
         - name: oidc-groups-prefix
           value: "oidc:"
-}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/
+}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64}/}}${DCS_OIDC_ISSUER/${DCS_OIDC_ISSUER:=-}/${DCS_OIDC_CA_B64/${DCS_OIDC_CA_B64:=-}/
         - name: oidc-ca-file
           value: /etc/kubernetes/pki/oidc-ca.crt}}
   rollout:
@@ -516,7 +516,7 @@ spec:
   template:
     spec:
       format: ${DCS_BOOT_FORMAT:=ignition}
-${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
+${DCS_SSH_KEY/${DCS_SSH_KEY}/}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
       users:
       - name: boot
         sudo: ALL=(ALL) NOPASSWD:ALL
@@ -567,7 +567,7 @@ ${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
           tlsCipherSuites: [
             TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
             ]
-${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+${DCS_REGISTRY/${DCS_REGISTRY}/}${DCS_REGISTRY/${DCS_REGISTRY:=-}/
       -
         path: /etc/containerd/inside/setup.sh
         permissions: "0644"
@@ -611,7 +611,7 @@ ${DCS_REGISTRY/${DCS_REGISTRY:=-}/
         permissions: "0644"
         content: |2-
           }${DCS_REGISTRY}
-${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
+${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET}/}${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
       -
         path: /etc/containerd/inside/login
         permissions: "0600"
@@ -619,7 +619,7 @@ ${DCS_REGISTRY_LOGIN_SECRET/${DCS_REGISTRY_LOGIN_SECRET:=-}/
           secret:
             key: auth
             name: !!str }${DCS_REGISTRY_LOGIN_SECRET}
-${DCS_PROXY/${DCS_PROXY:=-}/
+${DCS_PROXY/${DCS_PROXY}/}${DCS_PROXY/${DCS_PROXY:=-}/
       -
         path: /etc/systemd/system/containerd.service.d/proxy.conf
         permissions: "0644"
@@ -634,9 +634,9 @@ ${DCS_PROXY/${DCS_PROXY:=-}/
           NO_PROXY=}${DCS_PROXY/${DCS_PROXY:=-}/${SERVICE_CIDR:=10.96.0.0/12}}${DCS_PROXY/${DCS_PROXY:=-}/,}${DCS_PROXY/${DCS_PROXY:=-}/${DCS_NO_PROXY:=localhost}}
       preKubeadmCommands:
       - sh /etc/containerd/registry-setup.sh || exit 1
-${DCS_REGISTRY/${DCS_REGISTRY:=-}/
+${DCS_REGISTRY/${DCS_REGISTRY}/}${DCS_REGISTRY/${DCS_REGISTRY:=-}/
       - sh /etc/containerd/inside/setup.sh || exit 1}
-${DCS_PROXY/${DCS_PROXY:=-}/
+${DCS_PROXY/${DCS_PROXY}/}${DCS_PROXY/${DCS_PROXY:=-}/
       - systemctl daemon-reload && systemctl try-restart containerd || exit 1}
       postKubeadmCommands:
       - chmod 600 /var/lib/kubelet/config.yaml

@@ -864,7 +864,7 @@ spec:
           certificatesExpiryDays: 90 # Machines are replaced before their certificates expire.
       kubeadmConfigSpec:
         format: ${DCS_BOOT_FORMAT:=ignition}
-${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
+${DCS_SSH_KEY/${DCS_SSH_KEY}/}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
         users:
         - name: boot
           sudo: ALL=(ALL) NOPASSWD:ALL
@@ -1013,7 +1013,7 @@ spec:
   template:
     spec:
       format: ${DCS_BOOT_FORMAT:=ignition}
-${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
+${DCS_SSH_KEY/${DCS_SSH_KEY}/}${DCS_SSH_KEY/${DCS_SSH_KEY:=-}/
       users:
       - name: boot
         sudo: ALL=(ALL) NOPASSWD:ALL

@@ -64,7 +64,10 @@ spec:
         except: |2-
           ${DCS_NO_PROXY:=localhost}
     # end
-    # include service-addresses-value.yaml
+    # if DCS_SERVICE_ADDRESSES
+    - name: serviceAddresses
+      value: ${DCS_SERVICE_ADDRESSES}
+    # end
     - name: vmTemplate
       value: |2-
         ${DCS_VM_TEMPLATE}

@@ -56,7 +56,8 @@ fn expand(file: &Path, parts: &Path, indent: &str) -> Result<String> {
 /// clusterctl has no conditions, but `${A/${A:=-}/text}` replaces the whole value of `A`, and finds no `-` in an empty
 /// value. The replacement is either plain text or one other substitution, so each of these is wrapped separately.
 fn only_if(variable: &str, text: &str) -> Result<String> {
-    let mut wrapped = String::new();
+    // This is always empty. Without it, `--list-variables` would show the first text as the default of the variable.
+    let mut wrapped = format!("${{{variable}/${{{variable}}}/}}");
     let mut rest = text;
     while !rest.is_empty() {
         let is_substitution = rest.starts_with("${");
@@ -88,7 +89,7 @@ mod tests {
     #[test]
     fn wraps_texts_and_other_variables_separately() {
         let wrapped = only_if("A", "a: ${A}, b: ${B:=${C}}").unwrap();
-        assert_eq!(wrapped, "${A/${A:=-}/a: }${A}${A/${A:=-}/, b: }${A/${A:=-}/${B:=${C}}}");
+        assert_eq!(wrapped, "${A/${A}/}${A/${A:=-}/a: }${A}${A/${A:=-}/, b: }${A/${A:=-}/${B:=${C}}}");
     }
 
     #[test]

@@ -26,11 +26,13 @@ spec:
   controlPlaneHA:
     enabled: ${DCS_CONTROL_PLANE_HA:=false}
   failureDomains: ${DCS_FAILURE_DOMAINS:=[]}
-  # The next line is empty unless there are addresses for Services.
-  ${DCS_SERVICE_ADDRESSES/${DCS_SERVICE_ADDRESSES:=-}/serviceAddresses: }${DCS_SERVICE_ADDRESSES}
+  # if DCS_SERVICE_ADDRESSES
+  serviceAddresses: ${DCS_SERVICE_ADDRESSES}
+  # end
   credentialSecretRef:
     name: !!str ${DCS_CREDENTIALS_SECRET:=dcs-credentials}
-  # The next two lines are empty unless there is an identity, which replaces the Secret: ${DCS_IDENTITY:= }
-  ${DCS_IDENTITY/${DCS_IDENTITY:=-}/identityRef:}
-    ${DCS_IDENTITY/${DCS_IDENTITY:=-}/name: !!str }${DCS_IDENTITY}
+  # if DCS_IDENTITY
+  identityRef: # It replaces the Secret.
+    name: !!str ${DCS_IDENTITY}
+  # end
   networkType: kube-ovn # has no effect

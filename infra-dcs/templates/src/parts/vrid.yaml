@@ -1,2 +1,3 @@
-# The next line is empty unless there is a VRRP router ID: ${DCS_CONTROL_PLANE_VRID:= }
-${DCS_CONTROL_PLANE_VRID/${DCS_CONTROL_PLANE_VRID:=-}/vrid: }${DCS_CONTROL_PLANE_VRID}
+# if DCS_CONTROL_PLANE_VRID
+vrid: ${DCS_CONTROL_PLANE_VRID}
+# end
