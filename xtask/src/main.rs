@@ -13,6 +13,7 @@ mod release;
 mod shipped;
 mod terms;
 mod test;
+mod test_images;
 
 use std::{
     path::PathBuf,

@@ -19,6 +19,8 @@ pub enum Need {
     Backup,
     /// An S3 server, of which Debian has no package.
     Minio,
+    /// The conformance tests of Kubernetes and their images. Their busybox replaces the smaller one of the add-ons.
+    KubernetesTests,
     /// The providers of the last release.
     LastRelease,
     /// The images and packages of `cargo xtask release`.

@@ -34,8 +34,8 @@ pub struct Layer {
 }
 
 enum Source {
-    /// A file of this machine, which becomes executable.
-    File(PathBuf),
+    /// A file of this machine, and its mode in the layer.
+    File(PathBuf, u32),
     Text {
         content: String,
         mode: u32,
@@ -55,7 +55,14 @@ impl Layer {
     /// Adds a file of this machine as an executable.
     #[must_use]
     pub fn file(mut self, path: &str, source: impl Into<PathBuf>) -> Self {
-        self.entries.push((path.to_owned(), Source::File(source.into())));
+        self.entries.push((path.to_owned(), Source::File(source.into(), 0o755)));
+        self
+    }
+
+    /// Adds a file of this machine as an executable that runs as root.
+    #[must_use]
+    pub fn setuid_file(mut self, path: &str, source: impl Into<PathBuf>) -> Self {
+        self.entries.push((path.to_owned(), Source::File(source.into(), 0o4755)));
         self
     }
 
@@ -83,11 +90,11 @@ impl Layer {
                 add_directory(&mut tar, &path[..end], 0o755, &mut directories)?;
             }
             match source {
-                Source::File(file) => {
+                Source::File(file, mode) => {
                     let mut content = File::open(&file)
                         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", file.display())))?;
                     let size = content.metadata()?.len();
-                    append(&mut tar, EntryType::Regular, &path, 0o755, size, &mut content)?;
+                    append(&mut tar, EntryType::Regular, &path, mode, size, &mut content)?;
                 }
                 Source::Text { content, mode } => {
                     append(&mut tar, EntryType::Regular, &path, mode, content.len() as u64, &mut content.as_bytes())?;

@@ -148,6 +148,7 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
                 environment::build_backup(Build::Debug, progress)?;
                 etcd::directory(etcd::PINNED, progress)?;
             }
+            Need::KubernetesTests => crate::test_images::prepare(prepared, progress)?,
             Need::LastRelease => released::build(progress)?,
             Need::Release => {
                 let stage = progress.stage("release");

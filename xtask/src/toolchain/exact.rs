@@ -87,7 +87,7 @@ impl Exact {
         if path.is_file() {
             return Ok(path);
         }
-        let mut build = go_build(&directory, Build::Release);
+        let mut build = go_build(&["build"], &directory, Build::Release);
         if self.has_c_code() {
             packages::require(C_TOOLS, progress)?;
             build.env("CGO_ENABLED", "1").arg("-buildmode=pie");

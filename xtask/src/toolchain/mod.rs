@@ -6,6 +6,7 @@
 //! environment pin the same versions of the libraries that they share, so that Go compiles those once. Programs
 //! for users are built by [`exact`] instead.
 
+pub mod conformance;
 pub mod etcd;
 pub mod exact;
 
@@ -299,7 +300,7 @@ impl Module {
     fn build(&self, binary: &str, package: &str, into: &Path, profile: Build, progress: &Progress) -> Result<()> {
         let stage = progress.stage(format!("go build {binary}"));
         let part = into.join(format!(".{binary}.part"));
-        let mut build = go_build(&self.source(), profile);
+        let mut build = go_build(go_subcommand(binary), &self.source(), profile);
         build.args(["-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"]).arg(&part);
         build.arg(if self.omits.is_empty() { package.into() } else { self.write_main(into)? });
         command::run(&mut build, &stage).with_context(|| format!("building {binary} from {}", self.folder))?;
@@ -320,8 +321,8 @@ impl Module {
     }
 }
 
-/// Returns `go build` in the directory of a module, with the settings that all builds share.
-fn go_build(module: &Path, profile: Build) -> Command {
+/// Returns a build of Go in the directory of a module, with the settings that all builds share.
+fn go_build(subcommand: &[&str], module: &Path, profile: Build) -> Command {
     // The base of the guest image waits for the build of Rust, which therefore has priority.
     let mut build = command::background("go");
     build
@@ -331,7 +332,8 @@ fn go_build(module: &Path, profile: Build) -> Command {
         .env("GOFLAGS", "-buildvcs=false")
         // Fewer garbage collections in the compiler.
         .env("GOGC", "400")
-        .args(["build", "-v", "-mod=readonly", "-trimpath"])
+        .args(subcommand)
+        .args(["-v", "-mod=readonly", "-trimpath"])
         .args(profile.go_flags());
     // Packages alone keep a few cores busy, and threads within a compiler would cost a tenth more CPU time.
     if thread::available_parallelism().is_ok_and(|cores| cores.get() <= 4) {
@@ -416,6 +418,11 @@ pub fn ensure(assets: Option<&Path>, needs: Needs, build: Build, progress: &Prog
         (provide(&kubernetes), others.join().unwrap_or_else(|cause| panic::resume_unwind(cause)))
     });
     link(&[first, kubernetes?, others?].concat())
+}
+
+/// Returns how Go builds a binary. One whose name ends with `.test` consists of the tests of its package.
+fn go_subcommand(binary: &str) -> &'static [&'static str] {
+    if Path::new(binary).extension().is_some_and(|it| it == "test") { &["test", "-c", "-vet=off"] } else { &["build"] }
 }
 
 /// Creates a directory with symbolic links. Its name depends on their targets, so that concurrent runs with other

@@ -15,6 +15,7 @@ pub mod idle;
 mod image_contents;
 mod in_place;
 mod ipam;
+mod kubernetes_tests;
 mod lifecycle;
 mod machine_pool;
 mod manual;
@@ -172,6 +173,10 @@ enum Run {
     MachinePool,
     /// Rotate, roll out, restore and repair one cluster.
     Year,
+    /// Run the conformance tests of Kubernetes.
+    KubernetesTests,
+    /// Run those that other scenarios also run, on a new cluster.
+    SelectedKubernetesTests,
     /// etcd runs outside of the cluster.
     ExternalEtcd,
     /// The key of the cluster's authority is kept outside.
@@ -364,6 +369,16 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::Year,
     },
     Scenario {
+        name: "Kubernetes' own tests pass",
+        clusters: &[(70, 1, 2, BootFormat::Ignition)],
+        run: Run::KubernetesTests,
+    },
+    Scenario {
+        name: "selected tests of Kubernetes pass with one worker",
+        clusters: &[(71, 1, 1, BootFormat::Ignition)],
+        run: Run::SelectedKubernetesTests,
+    },
+    Scenario {
         name: "recovery with crashes: two rollbacks from S3, and a repair",
         clusters: &[(29, 1, 1, BootFormat::CloudConfig)],
         run: Run::Recovery,
@@ -538,6 +553,7 @@ impl Scenario {
             Run::AirGap => guests == Guests::Sandbox,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             Run::FirstWorkload => guests == Guests::Sandbox,
+            Run::KubernetesTests | Run::SelectedKubernetesTests => guests == Guests::Sandbox,
             Run::Recovery | Run::RecoveryObstacles | Run::LostManagement | Run::RestoreOnNodeImage => {
                 guests == Guests::Sandbox
             }
@@ -555,6 +571,7 @@ impl Scenario {
             Run::FirstWorkload => &[Need::AddOns],
             Run::GitOps => &[Need::Lua, Need::Flux],
             Run::Released => &[Need::LastRelease],
+            Run::KubernetesTests | Run::SelectedKubernetesTests => &[Need::KubernetesTests],
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
             Run::AirGap => &[Need::Jq, Need::Registry, Need::NextKubernetes],
             Run::Upgrade => &[Need::NextKubernetes],
@@ -656,6 +673,8 @@ impl Scenario {
             Run::AbortedRotation => rotation::moved_and_aborted(environment, &shapes[0], progress).await?,
             Run::Rotation => rotation::of_everything(environment, &shapes[0], progress).await?,
             Run::Year => rotation::year::run(environment, &shapes[0], progress).await?,
+            Run::KubernetesTests => kubernetes_tests::run(environment, &shapes[0], progress).await?,
+            Run::SelectedKubernetesTests => kubernetes_tests::run_selection(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::InPlace => in_place::run(environment, &shapes[0], progress).await?,
             Run::MachinePool => machine_pool::run(environment, &shapes[0], progress).await?,

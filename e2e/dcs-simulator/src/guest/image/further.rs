@@ -24,6 +24,9 @@ pub struct AddArgs {
     /// A file of this host, which becomes executable
     #[arg(long, value_name = "PATH=FILE", value_parser = path_and_value)]
     file: Vec<(String, String)>,
+    /// The same with the set-user-ID bit
+    #[arg(long, value_name = "PATH=FILE", value_parser = path_and_value)]
+    setuid_file: Vec<(String, String)>,
     /// A symbolic link
     #[arg(long, value_name = "PATH=TARGET", value_parser = path_and_value)]
     link: Vec<(String, String)>,
@@ -49,6 +52,9 @@ pub fn add(args: &AddArgs) -> Result<()> {
     let mut layer = programs::add(Layer::with_accounts(), &root, &used)?;
     for (path, file) in &args.file {
         layer = layer.file(path, file);
+    }
+    for (path, file) in &args.setuid_file {
+        layer = layer.setuid_file(path, file);
     }
     for (path, target) in &args.link {
         layer = layer.link(path, target);

@@ -1,0 +1,137 @@
+//! Runs tests of Kubernetes' `e2e.test` by their names.
+
+use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use tokio::process::Command;
+use xtask::{progress::Progress, toolchain};
+
+use crate::{
+    cluster::Shape,
+    environment::Environment,
+    process::{self, Process},
+    scenarios::steps,
+};
+
+/// Ginkgo itself stops after an hour, and writes its report.
+const TIMEOUT: Duration = Duration::from_secs(3900);
+
+/// The result of one attempt of a test.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Outcome {
+    Passed,
+    /// With the start of the message.
+    Failed(String),
+}
+
+/// The test program, and the cluster that it tests.
+pub struct Suite {
+    programs: PathBuf,
+    toolchain: PathBuf,
+    kubeconfig: PathBuf,
+    logs: PathBuf,
+}
+
+#[derive(Deserialize)]
+struct Listed {
+    codename: String,
+}
+
+/// Ginkgo's report of one test.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Report {
+    container_hierarchy_texts: Option<Vec<String>>,
+    leaf_node_text: String,
+    state: String,
+    failure: Option<Failure>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Failure {
+    message: String,
+}
+
+impl Suite {
+    /// Prepares runs with the current credentials of a cluster.
+    pub async fn new(environment: &Environment, shape: &Shape, progress: &Progress) -> Result<Self> {
+        let logs = environment.dir.join(format!("{}-kubernetes-tests", shape.name));
+        fs::create_dir_all(&logs)?;
+        Ok(Self {
+            programs: toolchain::conformance::programs(progress)?,
+            toolchain: environment.toolchain.clone(),
+            kubeconfig: steps::kubeconfig(environment, shape).await?,
+            logs,
+        })
+    }
+
+    /// Returns the names of all conformance tests.
+    pub async fn names(&self) -> Result<Vec<String>> {
+        let mut list = Command::new(self.programs.join("e2e.test"));
+        let printed = process::output(list.arg("--list-conformance-tests"), None).await?;
+        let tests: Vec<Listed> = serde_saphyr::from_str(&printed).context("cannot read the list of tests")?;
+        Ok(tests.into_iter().map(|test| test.codename).collect())
+    }
+
+    /// Runs tests in this number of processes, and returns the outcome of each. `part` names the log.
+    pub async fn run(&self, part: &str, tests: &[&str], processes: usize) -> Result<BTreeMap<String, Outcome>> {
+        let report = self.logs.join(format!("{part}.jsonl"));
+        let patterns: Vec<_> = tests.iter().map(|name| regex::escape(name)).collect();
+        let path = env::join_paths([self.toolchain.clone(), "/usr/bin".into(), "/bin".into()])?;
+        let mut ginkgo = Command::new(self.programs.join("ginkgo"));
+        // The user's variables could name a proxy, other images or another cluster.
+        ginkgo.env_clear().env("PATH", path).env("HOME", &self.logs).env("GOGC", "200");
+        ginkgo
+            .args(["-v", "--no-color", "--silence-skips"])
+            .arg(format!("--procs={}", processes.min(tests.len())))
+            .arg(format!("--focus=^Kubernetes e2e suite ({})$", patterns.join("|")))
+            .arg(self.programs.join("e2e.test"))
+            .args(["--", "--provider=skeleton"])
+            .arg(format!("--kubeconfig={}", self.kubeconfig.display()))
+            .arg(format!("--spec-dump={}", report.display()));
+        let ended = Process::start(part, &mut ginkgo, &self.logs)?.finish(TIMEOUT).await;
+        let outcomes = read_report(&fs::read_to_string(&report).unwrap_or_default())?;
+        if tests.iter().all(|test| !matches!(outcomes.get(*test), Some(Outcome::Failed(_)))) {
+            // The program has failed before or after the tests, if at all.
+            ended?;
+        }
+        let outcome = |test: &str| outcomes.get(test).cloned().unwrap_or(Outcome::Failed("it did not run".to_owned()));
+        Ok(tests.iter().map(|&test| (test.to_owned(), outcome(test))).collect())
+    }
+}
+
+/// Returns the outcomes in a report. The thousands of tests that were not selected have none.
+fn read_report(text: &str) -> Result<BTreeMap<String, Outcome>> {
+    let mut outcomes = BTreeMap::new();
+    for line in text.lines() {
+        let report: Report = serde_json::from_str(line).context("cannot read Ginkgo's report")?;
+        let outcome = match report.failure {
+            Some(failure) => {
+                let words: Vec<_> = failure.message.split_whitespace().take(40).collect();
+                Outcome::Failed(format!("{}: {}", report.state, words.join(" ")))
+            }
+            None if report.state == "passed" => Outcome::Passed,
+            None => continue,
+        };
+        let containers = report.container_hierarchy_texts.unwrap_or_default();
+        outcomes.insert(format!("{} {}", containers.join(" "), report.leaf_node_text), outcome);
+    }
+    Ok(outcomes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_that_skips_itself_has_failed() {
+        let report = r#"{"ContainerHierarchyTexts":["DNS"],"LeafNodeText":"a","State":"passed"}
+            {"ContainerHierarchyTexts":["DNS"],"LeafNodeText":"b","State":"skipped","Failure":{"Message":"one\n node"}}
+            {"ContainerHierarchyTexts":["DNS"],"LeafNodeText":"c","State":"skipped"}"#;
+        let expected =
+            [("DNS a".into(), Outcome::Passed), ("DNS b".into(), Outcome::Failed("skipped: one node".into()))];
+        assert_eq!(read_report(report).unwrap(), BTreeMap::from(expected));
+    }
+}
