@@ -566,7 +566,8 @@ impl Scenario {
         match self.run {
             Run::Conformance if guests == Guests::Sandbox => &[Need::Backup],
             Run::Recovery | Run::LostManagement => &[Need::Backup, Need::Minio],
-            Run::RecoveryObstacles | Run::Rotation | Run::Year | Run::Rehearsal => &[Need::Backup],
+            Run::RecoveryObstacles | Run::Rotation | Run::Rehearsal => &[Need::Backup],
+            Run::Year => &[Need::Backup, Need::KubernetesTests],
             Run::Manual => &[Need::Jq],
             Run::FirstWorkload => &[Need::AddOns],
             Run::GitOps => &[Need::Lua, Need::Flux],
@@ -575,7 +576,7 @@ impl Scenario {
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
             Run::AirGap => &[Need::Jq, Need::Registry, Need::NextKubernetes],
             Run::Upgrade => &[Need::NextKubernetes],
-            Run::NodeImage => &[Need::AddOns, Need::NodeImage],
+            Run::NodeImage => &[Need::AddOns, Need::KubernetesTests, Need::NodeImage],
             Run::PublishedOnNodeImage => &[Need::NodeImage],
             Run::RestoreOnNodeImage => &[Need::Backup, Need::NodeImage],
             Run::PlainImage => &[Need::PlainImage],

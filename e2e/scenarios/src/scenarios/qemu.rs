@@ -11,7 +11,9 @@ use kube::{
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-use super::{hardening, image_contents, mirror::Mirror, network_policy, pod_network, steps, workload::Kubectl};
+use super::{
+    hardening, image_contents, kubernetes_tests, mirror::Mirror, network_policy, pod_network, steps, workload::Kubectl,
+};
 use crate::{
     cluster::Shape,
     environment::Environment,
@@ -88,6 +90,7 @@ pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progres
         check(environment, shape, &worker, &kept).await?;
         let other = run(environment, IDENTITY).await?;
         ensure!(identity.lines().all(|line| !other.contains(line)), "two machines share a part of\n{identity}");
+        kubernetes_tests::check_selection(environment, shape, progress).await?;
         // This is last, because the add-on is pulled and has `kube-` in its name, like the images of kubeadm.
         network_policy::install(environment, shape).await?;
         network_policy::check(environment, shape, [&control_plane, &worker], TIMEOUT / 4, progress).await?;
