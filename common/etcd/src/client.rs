@@ -13,7 +13,7 @@ use crate::{
         self, AlarmRequest, AlarmType, MemberListRequest, MemberRemoveRequest, MoveLeaderRequest, StatusRequest,
         cluster_client::ClusterClient, kv_client::KvClient, maintenance_client::MaintenanceClient,
     },
-    connect_tls,
+    tls::connect_named,
 };
 
 /// Size of a page of values that all have etcd's maximum size.
@@ -34,7 +34,8 @@ impl EtcdClient {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let stream = connect_tls(stream, options, &["h2"]).await;
+        // Cluster API sends the name of the pod, by which its in-memory provider selects the certificate.
+        let stream = connect_named(stream, options, &["h2"], &format!("etcd-{node}")).await;
         let stream = stream.map_err(|error| Error::Connect { node: node.to_owned(), reason: error.to_string() })?;
         Self::connect_plain(stream, options.timeouts, node).await
     }

@@ -69,11 +69,24 @@ pub async fn connect_tls<S>(stream: S, options: &ConnectOptions, protocols: &[&s
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
+    connect_named(stream, options, protocols, "").await
+}
+
+/// Like [`connect_tls`], and sends `name` to the server if it is a DNS name.
+pub(crate) async fn connect_named<S>(
+    stream: S,
+    options: &ConnectOptions,
+    protocols: &[&str],
+    name: &str,
+) -> Result<TlsStream<S>, TlsError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
     let mut config = ClientConfig::clone(&options.tls);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-    // Each member has the same name here, so none could resume the session of another.
+    // Members can have the same name here, and none could resume the session of another.
     config.resumption = Resumption::disabled();
-    let name = ServerName::from(std::net::IpAddr::from([127, 0, 0, 1]));
+    let name = ServerName::try_from(name.to_owned()).unwrap_or_else(|_| std::net::IpAddr::from([127, 0, 0, 1]).into());
     let handshake = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream);
     let timeout = options.timeouts.connect;
     let connected = tokio::time::timeout(timeout, handshake).await;

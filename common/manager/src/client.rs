@@ -17,7 +17,7 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
 };
 use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
-use serde_json::json;
+use serde_json::{Value, json};
 use tower::{BoxError, Layer, Service, ServiceBuilder};
 
 use crate::{
@@ -255,27 +255,36 @@ where
                 let labels = RequestLabels { method: method.into(), code, host };
                 metrics.requests.get_or_create(&labels).inc();
             }
-            with_retry_after(response?).await
+            with_complete_status(response?).await
         })
     }
 }
 
-/// Returns the response. An overload response becomes a `Status` with the delay from its `Retry-After` header.
-async fn with_retry_after(response: http::Response<Box<DynBody>>) -> Result<ApiResponse, BoxError> {
-    let overloaded = matches!(response.status(), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
-    let (true, Some(wait)) = (overloaded, retry_after_header(response.headers())) else {
+/// Returns the response. An overload response becomes a `Status` with the delay from its `Retry-After` header. An error in
+/// JSON that is not a `Status` becomes one, because kube would drop its code.
+async fn with_complete_status(response: http::Response<Box<DynBody>>) -> Result<ApiResponse, BoxError> {
+    let code = response.status();
+    if !code.is_client_error() && !code.is_server_error() {
         return Ok(response.map(Either::Left));
-    };
+    }
+    let overloaded = matches!(code, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
+    let wait = retry_after_header(response.headers()).filter(|_| overloaded);
     let (mut parts, body) = response.into_parts();
     let text = body.collect().await?.to_bytes();
-    let mut status = serde_json::from_slice(&text).unwrap_or_else(|_| {
+    let document: Value = serde_json::from_slice(&text).unwrap_or_default();
+    if !document.is_object() && wait.is_none() {
+        return Ok(http::Response::from_parts(parts, Either::Right(Full::from(text))));
+    }
+    // Cluster API's in-memory provider wraps its errors.
+    let found = [&document, &document["ErrStatus"]].into_iter().find(|status| status["code"].is_u64());
+    let mut status = found.cloned().unwrap_or_else(|| {
         json!({
-            "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": parts.status.as_u16(),
-            "reason": "TooManyRequests", "message": String::from_utf8_lossy(&text).trim(),
+            "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code.as_u16(),
+            "reason": wait.map_or("", |_| "TooManyRequests"), "message": String::from_utf8_lossy(&text).trim(),
         })
     });
-    if status["details"]["retryAfterSeconds"].as_u64().unwrap_or(0) == 0 {
-        status["details"]["retryAfterSeconds"] = json!(wait);
+    if wait.is_some() && status["details"]["retryAfterSeconds"].as_u64().unwrap_or(0) == 0 {
+        json_patch::merge(&mut status, &json!({"details": {"retryAfterSeconds": wait}}));
     }
     parts.headers.remove(header::CONTENT_LENGTH);
     Ok(http::Response::from_parts(parts, Either::Right(Full::from(status.to_string()))))

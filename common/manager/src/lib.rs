@@ -71,6 +71,7 @@ mod managed_fields;
 mod manager;
 pub mod metrics;
 mod own_cluster;
+mod port_forward;
 pub mod queue;
 mod rate_limit;
 mod read_your_writes;

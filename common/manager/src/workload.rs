@@ -12,14 +12,13 @@ use std::{
 };
 
 use kube::{
-    Api, Client, Config,
-    api::Portforwarder,
+    Client, Config,
     config::{KubeConfigOptions, Kubeconfig},
 };
 use parking_lot::Mutex;
-use tokio::io::DuplexStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use crate::port_forward::PortForward;
 use crate::{
     ObjectKey, ReconcileError,
     client::{Clients, WorkloadClientFactory},
@@ -49,8 +48,6 @@ const REFUSED_MAX_BACKOFF: Duration = Duration::from_secs(3);
 const REFUSED_WITHIN: Duration = Duration::from_secs(1);
 /// A cluster that was reachable for this long starts with the shortest backoff again.
 const BACKOFF_RESET: Duration = Duration::from_secs(60);
-/// Timeout for opening a port-forward.
-const PORT_FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Reason why a workload cluster is unreachable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -395,50 +392,7 @@ impl WorkloadClient {
 
     /// Opens a connection to a port of a pod, through the API server.
     pub async fn port_forward(&self, namespace: &str, pod: &str, port: u16) -> Result<PortForward, kube::Error> {
-        let pods: Api<k8s_openapi::api::core::v1::Pod> = Api::namespaced(self.clients.stream.clone(), namespace);
-        let opening = async {
-            let mut forwarder = pods.portforward(pod, &[port]).await?;
-            let stream = forwarder.take_stream(port);
-            Ok((forwarder, stream))
-        };
-        match tokio::time::timeout(PORT_FORWARD_TIMEOUT, opening).await {
-            Ok(Ok((forwarder, Some(stream)))) => Ok(PortForward { stream: Some(stream), forwarder, port }),
-            Ok(Ok((forwarder, None))) => {
-                forwarder.abort();
-                Err(timed_out("the API server did not open a stream"))
-            }
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(timed_out("the port-forward did not open in time")),
-        }
-    }
-}
-
-fn timed_out(reason: &str) -> kube::Error {
-    kube::Error::Service(std::io::Error::new(std::io::ErrorKind::TimedOut, reason.to_owned()).into())
-}
-
-/// An open port-forward. Dropping it ends the background task, which kube's own type leaves running.
-pub struct PortForward {
-    stream: Option<DuplexStream>,
-    forwarder: Portforwarder,
-    port: u16,
-}
-
-impl PortForward {
-    /// Returns the connection, or `None` if it was already taken. The [`PortForward`] must outlive it.
-    pub fn take_stream(&mut self) -> Option<DuplexStream> {
-        self.stream.take()
-    }
-
-    /// Returns the error that the node has reported, such as a closed port. Call it after the connection has failed.
-    pub async fn take_error(&mut self) -> Option<String> {
-        tokio::time::timeout(Duration::from_millis(200), self.forwarder.take_error(self.port)?).await.ok()?
-    }
-}
-
-impl Drop for PortForward {
-    fn drop(&mut self) {
-        self.forwarder.abort();
+        PortForward::open(&self.clients.stream, namespace, pod, port).await
     }
 }
 

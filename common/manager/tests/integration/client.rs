@@ -17,8 +17,17 @@ async fn get_from(client: Client) -> ReconcileError {
 }
 
 async fn clients(code: StatusCode, wait: &'static str, requests: &client::Requests) -> client::Clients {
+    answering(code, wait, "Too many requests, please try again later.\n", requests).await
+}
+
+async fn answering(
+    code: StatusCode,
+    wait: &'static str,
+    body: &'static str,
+    requests: &client::Requests,
+) -> client::Clients {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let answer = move || async move { (code, [("retry-after", wait)], "Too many requests, please try again later.\n") };
+    let answer = move || async move { (code, [("retry-after", wait)], body) };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = axum::serve(listener, Router::new().fallback(get(answer)));
@@ -56,4 +65,15 @@ async fn sends_no_more_requests_than_the_flags_allow() {
         assert_eq!(error.contains("--kube-api-qps"), !is_sent, "{error}");
     }
     assert!(metrics.render().lines().any(|line| line.contains(r#"code="403""#) && line.ends_with(" 3")));
+}
+
+#[tokio::test]
+async fn keeps_the_code_of_an_error_that_is_not_a_status() {
+    for (body, reason) in
+        [(r#"{"ErrStatus": {"code": 404, "reason": "NotFound"}}"#, "NotFound"), (r#"{"error": "no route"}"#, "")]
+    {
+        let clients = answering(StatusCode::NOT_FOUND, "0", body, &client::Requests::default()).await;
+        let error = Api::<ConfigMap>::namespaced(clients.call, "ns").get("a").await.unwrap_err();
+        assert!(matches!(&error, kube::Error::Api(status) if status.code == 404 && status.reason == reason), "{error}");
+    }
 }

@@ -166,3 +166,47 @@ async fn reports_the_error_of_a_port_forward() {
     let _socket = node.await.unwrap();
     assert_eq!(forward.take_error().await.as_deref(), Some(REFUSED));
 }
+
+/// Returns the client of a server that gives these answers to port-forwards, one on each connection.
+async fn gateway(to_websocket: &'static str, to_spdy: &'static str) -> manager::workload::WorkloadClient {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let clusters = clusters(&format!("http://{}", listener.local_addr().unwrap()), None);
+    tokio::spawn(async move {
+        let probe = ("/version", "HTTP/1.0 403 Forbidden\r\n\r\n");
+        for (expected, answer) in [probe, ("websocket", to_websocket), (spdy::SUBPROTOCOL, to_spdy)] {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            let mut request = String::new();
+            while !request.ends_with("\r\n\r\n") {
+                request.push(connection.read_u8().await.unwrap().into());
+            }
+            assert!(request.contains(expected), "{request}");
+            connection.write_all(answer.as_bytes()).await.unwrap();
+        }
+    });
+    clusters.connect(&cluster()).await.unwrap()
+}
+
+#[rstest::rstest]
+#[case::refused("HTTP/1.0 400 Bad Request\r\n\r\n")]
+#[case::no_route("HTTP/1.0 404 Not Found\r\n\r\n")]
+#[case::not_upgraded("HTTP/1.0 200 OK\r\n\r\n")]
+#[case::closed("")]
+#[tokio::test]
+async fn falls_back_to_spdy(#[case] refusal: &'static str) {
+    // A frame of data and a frame with an error follow the upgrade.
+    let upgrade = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n\
+                   \0\0\0\x03\0\0\0\x05hello\0\0\0\x01\0\0\0\x05reset";
+    let mut forward = gateway(refusal, upgrade).await.port_forward("kube-system", "etcd-a", 2379).await.unwrap();
+    let mut received = String::new();
+    forward.take_stream().unwrap().read_to_string(&mut received).await.unwrap();
+    assert_eq!(received, "hello");
+    assert_eq!(forward.take_error().await.as_deref(), Some("reset"));
+}
+
+#[tokio::test]
+async fn reports_the_refusals_of_both_protocols() {
+    let client = gateway("HTTP/1.0 500 Error\r\n\r\nno kubelet", "HTTP/1.0 400 Bad Request\r\n\r\nno upgrade").await;
+    let error = client.port_forward("kube-system", "etcd-a", 2379).await.err().unwrap().to_string();
+    assert!(error.contains("over a WebSocket: no kubelet; over SPDY: no upgrade"), "{error}");
+}

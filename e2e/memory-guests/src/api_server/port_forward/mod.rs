@@ -10,6 +10,7 @@ mod websocket;
 
 use std::{sync::Arc, time::Duration};
 
+use ::spdy::{PROTOCOL, SUBPROTOCOL, SUBPROTOCOL_HEADER};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Empty};
@@ -32,11 +33,9 @@ const CHUNKS: usize = 8;
 const BUFFER: usize = 16 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Subprotocol of port-forwards over SPDY.
-const SPDY_PROTOCOL: &str = "portforward.k8s.io";
 /// Subprotocol of port-forwards over a WebSocket.
 const WEBSOCKET_PROTOCOL: &str = "v4.channel.k8s.io";
-const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
+const STREAM_PROTOCOL: HeaderName = HeaderName::from_static(SUBPROTOCOL_HEADER);
 
 type Io = TokioIo<Upgraded>;
 
@@ -54,9 +53,9 @@ pub fn answer(requests: &Requests, pod: &Value, request: Request<Incoming>) -> A
             upgrade(requests, request, move |stream| websocket::run(stream, pod, ports));
             answer
         })
-    } else if upgrade_to("SPDY/3.1") && values(headers, &STREAM_PROTOCOL).any(|offered| offered == SPDY_PROTOCOL) {
+    } else if upgrade_to(PROTOCOL) && values(headers, &STREAM_PROTOCOL).any(|offered| offered == SUBPROTOCOL) {
         upgrade(requests, request, move |stream| spdy::run(stream, pod));
-        Ok(switching("SPDY/3.1", STREAM_PROTOCOL, SPDY_PROTOCOL))
+        Ok(switching(PROTOCOL, STREAM_PROTOCOL, SUBPROTOCOL))
     } else {
         Err("a port-forward needs an upgrade to a WebSocket or SPDY/3.1".to_owned())
     };
