@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use cluster_api::v1beta2::{ContractReference, Machine};
+use cluster_api::v1beta2::{ContractReference, Machine, MachineDeletionSpec, MachineTaint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use manager::{ObjectKey, ReconcileError, fault};
@@ -43,7 +43,7 @@ impl Actor {
         if machine.spec.deletion.as_ref() == Some(&deletion) && machine.spec.taints == desired.taints {
             return Ok(());
         }
-        let patch = json!({"spec": {"deletion": deletion, "taints": desired.taints}});
+        let patch = deletion_patch(&deletion, &desired.taints);
         fault::around("sync-machine", self.writer.merge(machine, patch)).await.map(drop)
     }
 
@@ -158,6 +158,16 @@ impl Actor {
     }
 }
 
+/// Returns a merge patch in which `null` removes what is not set. The API server refuses an empty list of taints.
+fn deletion_patch(deletion: &MachineDeletionSpec, taints: &[MachineTaint]) -> Value {
+    let deletion = json!({
+        "nodeDrainTimeoutSeconds": deletion.node_drain_timeout_seconds,
+        "nodeVolumeDetachTimeoutSeconds": deletion.node_volume_detach_timeout_seconds,
+        "nodeDeletionTimeoutSeconds": deletion.node_deletion_timeout_seconds,
+    });
+    json!({"spec": {"deletion": deletion, "taints": (!taints.is_empty()).then_some(taints)}})
+}
+
 /// Returns a digest of the body. Maps are sorted, so equal objects have equal digests within a process.
 fn digest(body: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
@@ -188,6 +198,15 @@ fn has_all_fields(whole: &Value, part: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn removes_unset_taints_and_timeouts_from_a_deleted_machine() {
+        let deletion = MachineDeletionSpec { node_drain_timeout_seconds: Some(1), ..MachineDeletionSpec::default() };
+        let spec = &deletion_patch(&deletion, &[])["spec"];
+        assert_eq!(spec.get("taints"), Some(&Value::Null));
+        assert_eq!(spec["deletion"].get("nodeVolumeDetachTimeoutSeconds"), Some(&Value::Null));
+        assert_eq!(spec["deletion"]["nodeDrainTimeoutSeconds"], 1);
+    }
 
     #[test]
     fn compares_the_fields_of_an_object() {
