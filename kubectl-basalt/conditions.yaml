@@ -488,7 +488,11 @@ DCSMachine:
     InUse:
       waits: user
       cause: The DCSMachine was deleted, but its Machine was not. The VM keeps running.
-      cure: Delete the Machine to replace it.
+      cure: Drain its Node, and delete the Machine to replace it.
+    DrainSkipped:
+      waits: user
+      cause: The DCSMachine was deleted before its Machine, so Cluster API has not drained the Node. The VM keeps running.
+      cure: Drain the Node, then set the annotation machine.cluster.x-k8s.io/exclude-node-draining on the Machine.
     WaitingForDrain: {waits: others, cause: The VM runs until the drain and the hooks of its Machine end.}
     WaitingForStop: {waits: time, cause: The guest is shutting down.}
     ForcedStop: {waits: time, cause: 'The guest did not shut down, so the VM is being powered off.'}
@@ -737,7 +741,21 @@ KubeadmControlPlane:
           minutes: 10
           cause: A control plane machine is joining, or an etcd member or Node of a deleted one remains.
           cure: The provider removes etcd members when the others have a quorum. Delete a Node that remains.
-    HealthUnknown: {waits: others, cause: The health of the members in the message is unknown.}
+        Failed to get etcd members: &etcd-unreachable
+          waits: user
+          minutes: 2
+          cause: The provider cannot reach etcd through the API server.
+          cure: >-
+            Try `kubectl port-forward` to port 2379 of an etcd pod. Gateways must pass on WebSockets or SPDY, API servers
+            must reach the kubelets, and etcd must trust the CA in the Secret CLUSTER-etcd.
+        to join before a Machine is deleted:
+          waits: time
+          minutes: 15
+          cause: A deletion waits up to ten minutes for a machine that may still join etcd.
+    HealthUnknown:
+      waits: others
+      cause: The health of the members in the message is unknown.
+      messages: {Failed to get etcd members: *etcd-unreachable}
     InspectionFailed: {waits: others, cause: The workload cluster cannot be read yet.}
     ConnectionDown: &connection-down
       waits: user

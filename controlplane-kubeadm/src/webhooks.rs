@@ -6,7 +6,7 @@ use cluster_api::{
     labels::{CLUSTER_NAME, DELETE_FOR_MOVE},
     v1beta2::Cluster,
 };
-use kube::{Client, ResourceExt};
+use kube::Client;
 use kubeadm::api::validation::Violation;
 use manager::{
     Informer, Manager, ObjectKey, Webhooks,
@@ -126,10 +126,10 @@ fn admit_deletion(request: &Request, clusters: &Informer<Cluster>) -> Result<Vec
     let [namespace, name] =
         [&metadata["namespace"], &metadata["labels"][CLUSTER_NAME]].map(|it| it.as_str().unwrap_or_default());
     let cluster = clusters.get(&ObjectKey::new(namespace, name)).filter(|cluster| !cluster.is_deleting());
-    let cluster = cluster.filter(|_| !request.has_annotation(DELETE_FOR_MOVE)).map(|cluster| cluster.name_any());
+    let cluster = cluster.filter(|_| !request.has_annotation(DELETE_FOR_MOVE));
     match cluster {
-        Some(cluster) if request.is_foreground => Err(deletion::refusal(format!(
-            "cannot be deleted in the foreground while Cluster {cluster} uses it; delete the Cluster, which deletes it too"
+        Some(_) if request.is_foreground => Err(deletion::refusal(format!(
+            "cannot be deleted in the foreground while Cluster {name} uses it; delete the Cluster, which deletes it too"
         ))),
         cluster => deletion::admit(request, cluster.as_deref()),
     }

@@ -24,3 +24,7 @@ pub const NODE_HAS_KUBELET: &str = "Node has kubelet";
 /// `RollingOut`, `ScalingUp`, `ScalingDown`, and `OwnerRemediated` of a Machine: a Machine is kept because its
 /// replacement would fail. Cause and cure follow.
 pub const NO_SUCCESSOR: &str = "no successor could start";
+/// `EtcdClusterHealthy`, and `EtcdMemberHealthy` of a Machine: the API server answers, but no member of etcd does.
+pub const ETCD_UNREACHABLE: &str = "Failed to get etcd members";
+/// `EtcdClusterHealthy`: a deletion waits for a Machine that may still add a member.
+pub const JOIN_BEFORE_DELETION: &str = "to join before a Machine is deleted";

@@ -215,7 +215,9 @@ fn finds_names_outside_of_comments_and_tests() {
 #[test]
 fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
     let shared = [
+        messages::ETCD_UNREACHABLE,
         messages::HAS_SERVED,
+        messages::JOIN_BEFORE_DELETION,
         messages::LEARNER_TO_VOTER,
         messages::LOCAL_ETCD,
         messages::NODE_HAS_KUBELET,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::messages::{HAS_SERVED, NO_SUCCESSOR};
+use cluster_api::messages::{ETCD_UNREACHABLE, HAS_SERVED, NO_SUCCESSOR};
 use jiff::{SignedDuration, Timestamp};
 use kubectl_basalt::{
     cause,
@@ -448,6 +448,19 @@ fn ignores_the_failed_host_of_a_machine_that_works_again() {
         machine["status"]["heldUpBy"] = json!({"kind": "Host", "name": "a"});
     });
     assert!(why(&state).starts_with("DONE"));
+}
+
+#[test]
+fn names_an_etcd_that_stays_unreachable() {
+    let mut state = changed("done", CONTROL_PLANE, |object| {
+        set_condition(object, condition("ScalingUp", "True", "ScalingUp", "Scaling up from 1 to 3 replicas"));
+    });
+    let mut unknown = condition("EtcdClusterHealthy", "Unknown", "HealthUnknown", ETCD_UNREACHABLE);
+    unknown["lastTransitionTime"] = json!(state.now);
+    set_condition(state.objects.get_mut(CONTROL_PLANE).unwrap(), unknown);
+    assert!(why(&state).starts_with("MOVING"), "{}", why(&state));
+    state.now += SignedDuration::from_mins(2);
+    assert_eq!(blocking_conditions(&state), ["EtcdClusterHealthy"]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Upper limit for the time that `kubeadm join` needs from the registration of the Node until its etcd member votes.
-const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+pub(super) const JOIN_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// Finds an etcd member that belongs to no Machine, because its Machine was deleted or its `kubeadm join` failed, and
 /// returns the step that removes it. While the Node of any Machine is unknown, no member is removed: it may belong to

@@ -27,7 +27,7 @@ pub mod upgrade;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use cluster_api::conditions::ConditionUpdate;
+use cluster_api::{conditions::ConditionUpdate, messages::JOIN_BEFORE_DELETION};
 use operations::concurrency::Operation;
 
 use super::facts::{Facts, InPlaceUpdate, MachineFact, RemediationData};
@@ -148,7 +148,12 @@ impl Wait {
             }
             Self::Join(machine) => (
                 condition::ETCD,
-                format!("Waiting for the etcd member of Machine {machine} to join before a Machine is deleted"),
+                format!(
+                    "Waiting for the etcd member of Machine {machine} {JOIN_BEFORE_DELETION}, for up to {} minutes \
+                     after the start of that Machine or its Node: kubeadm may still add the member, and etcd could \
+                     lose quorum if it then stopped",
+                    members::JOIN_TIMEOUT.as_mins()
+                ),
             ),
             Self::Preflight(_)
             | Self::Restoring

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_api::{
     conditions::{ConditionUpdate, Status},
-    messages::{LEARNER_TO_VOTER, WITHOUT_MACHINE},
+    messages::{ETCD_UNREACHABLE, LEARNER_TO_VOTER, WITHOUT_MACHINE},
 };
 use etcd::EtcdMember;
 use jiff::{SignedDuration, Timestamp};
@@ -44,7 +44,7 @@ fn member_condition(machine: &CheckedMachine, workload: &WorkloadState) -> Condi
     let Some(node) = &machine.node else { return unknown(&waiting_for_node(machine)) };
     let view = match workload.etcd.known() {
         Ok(view) => view,
-        Err(error) => return unknown(&format!("Failed to get etcd members: {error}")),
+        Err(error) => return unknown(&format!("{ETCD_UNREACHABLE}: {error}")),
     };
     if !view.members.iter().any(|member| member.id == view.leader) {
         return unknown("Etcd has no leader");

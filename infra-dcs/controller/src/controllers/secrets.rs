@@ -1,7 +1,7 @@
 //! Protects the Secrets of a cluster: the encryption configuration, and the credentials of the site. Secrets
 //! are not watched. The first is checked every hour, the second whenever the cluster controller has read it.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use cluster_api::{
     labels::MOVE,
@@ -12,7 +12,7 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{ResourceExt, api::ListParams};
 use manager::{
-    Enqueuer, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer,
+    Enqueuer, Informer, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer,
     clock::Clock,
     fault,
     rechecks::{HOURLY, Rechecks, has_new_spec},
@@ -54,7 +54,7 @@ impl SecretReconciler {
     pub fn new(manager: &Manager, caches: &Caches) -> Self {
         Self {
             caches: caches.clone(),
-            secrets: ProtectedSecrets::new(manager),
+            secrets: ProtectedSecrets::new(manager, caches),
             rechecks: manager.rechecks(&caches.clusters),
             clock: manager.clock(),
         }
@@ -168,23 +168,41 @@ pub fn register(manager: &mut Manager, caches: &Caches, reconciler: SecretReconc
 pub struct ProtectedSecrets {
     writer: Writer,
     cache: SecretCache,
+    infras: Informer<DCSCluster>,
 }
 
 impl ProtectedSecrets {
     /// Creates it with the writer and the Secret cache of the manager.
-    pub fn new(manager: &Manager) -> Self {
-        Self { writer: manager.writer(), cache: manager.secrets() }
+    pub fn new(manager: &Manager, caches: &Caches) -> Self {
+        Self { writer: manager.writer(), cache: manager.secrets(), infras: caches.infras.clone() }
     }
 
-    /// Removes the finalizer from the credentials Secret of a cluster.
+    /// Removes the finalizer from the credentials Secret of a cluster, and those of clusters that were deleted by force.
     pub async fn release(&self, infra: &DCSCluster) -> Result<(), ReconcileError> {
         let Some(name) = infra.annotations().get(PROTECTED) else { return Ok(()) };
         let key = ObjectKey::of(infra).with_name(name);
         let Some(secret) = self.cache.get_live(&key).await? else { return Ok(()) };
         self.cache.remove(&key);
-        let finalizer = finalizer(infra);
-        let released = self.writer.remove_finalizer(&*secret, &finalizer);
-        fault::around("credentials-release", released).await
+        let mut secret = Arc::unwrap_or_clone(secret);
+        let own = finalizer(infra);
+        for present in mem::take(secret.finalizers_mut()) {
+            if present == own || !self.is_left_over(&key, &present).await? {
+                secret.finalizers_mut().push(present);
+            }
+        }
+        // This writes the whole list.
+        fault::around("credentials-release", self.writer.remove_finalizer(&secret, &own)).await
+    }
+
+    /// Whether a finalizer of a Secret is that of a `DCSCluster` that does not exist.
+    async fn is_left_over(&self, secret: &ObjectKey, finalizer: &str) -> Result<bool, ReconcileError> {
+        let Some((CLUSTER_FINALIZER, name)) = finalizer.split_once('/') else { return Ok(false) };
+        if self.infras.get(&secret.with_name(name)).is_some() {
+            return Ok(false);
+        }
+        // The cache lacks new clusters, and those of a manager with another watch filter.
+        let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+        Ok(self.writer.api::<DCSCluster>(&secret.namespace).list(&by_name).await?.items.is_empty())
     }
 
     async fn merge(&self, effect: &'static str, secret: &Secret, patch: Value) -> Result<(), ReconcileError> {

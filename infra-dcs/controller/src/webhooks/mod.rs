@@ -29,7 +29,7 @@ use crate::{
         DCSRemediationTemplate,
     },
     caches::Caches,
-    controllers::{machine, secrets},
+    controllers::{encryption, machine, secrets},
     records::{
         ip_claims, requests,
         rules::{Role, TAKEN_OVER},
@@ -85,11 +85,12 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
         .validate("/validate-infrastructure-cluster-x-k8s-io-v1beta1-dcsmachine", move |request| {
             if request.operation == Operation::Delete {
                 let machine = read::<DCSMachine>(&request.old).ok().filter(|machine| machine.spec.vm_urn.is_some());
-                let owner = machine.and_then(|machine| {
+                let owners = machine.and_then(|machine| {
                     let owner = of_machine.owner_of(&machine)?;
-                    remaining(of_machine.cluster_of_machine(&machine, Some(&owner))).map(|_| owner)
+                    remaining(of_machine.cluster_of_machine(&machine, Some(&owner))).map(|cluster| (owner, cluster))
                 });
-                return owner.map_or(Ok(Vec::new()), |owner| admit_machine_deletion(request, &owner));
+                return owners
+                    .map_or(Ok(Vec::new()), |(owner, cluster)| admit_machine_deletion(request, &owner, &cluster));
             }
             validate_change(request, || {
                 let (old, new) = objects::<DCSMachine>(request)?;
@@ -168,14 +169,14 @@ fn users_of_pool(caches: &Caches, pool: &DCSIpHostnamePool) -> Vec<Arc<Cluster>>
     of_machines.chain(infras.filter_map(|infra| caches.cluster_of_infra(&infra))).collect()
 }
 
-/// Returns the name of a Cluster that is not being deleted.
-fn remaining(clusters: impl IntoIterator<Item = Arc<Cluster>>) -> Option<String> {
-    clusters.into_iter().find(|cluster| !cluster.is_deleting()).map(|cluster| cluster.name_any())
+/// Returns a Cluster that is not being deleted.
+fn remaining(clusters: impl IntoIterator<Item = Arc<Cluster>>) -> Option<Arc<Cluster>> {
+    clusters.into_iter().find(|cluster| !cluster.is_deleting())
 }
 
 /// Leaves the deletion of a `DCSMachine` with a VM to core Cluster API, which skips the drain if anything else began it.
 /// One that was not made from a template may be among manifests that are deleted in any order.
-fn admit_machine_deletion(request: &Request, owner: &Machine) -> ValidationResult {
+fn admit_machine_deletion(request: &Request, owner: &Machine, cluster: &Cluster) -> ValidationResult {
     let is_early = if owner.is_deleting() {
         request.is_from_garbage_collector && owner.finalizers().iter().any(|name| name == MACHINE_FINALIZER)
     } else {
@@ -185,6 +186,13 @@ fn admit_machine_deletion(request: &Request, owner: &Machine) -> ValidationResul
         return Ok(Vec::new());
     }
     let name = owner.name_any();
+    if deletion::is_orphaning(request, Some(cluster)) {
+        let key = encryption::secret_name(cluster);
+        return Ok(vec![
+            format!("the VM is kept; Cluster API will not drain the Node of Machine {name} without this DCSMachine"),
+            format!("if you delete the Cluster to adopt its VMs again, first remove the owners of Secret {key}"),
+        ]);
+    }
     Err(deletion::refusal(format!("cannot be deleted before its Node is drained; delete Machine {name}")))
 }
 
@@ -193,12 +201,24 @@ fn admit_machine_deletion(request: &Request, owner: &Machine) -> ValidationResul
 fn admit_claim_deletion(caches: &Caches, request: &Request) -> ValidationResult {
     let claim = read::<IPAddressClaim>(&request.old).ok().filter(machine::protects_address);
     let holder = claim.and_then(|claim| caches.machines.get(&ObjectKey::of(&claim)));
-    match holder.filter(|holder| !crate::records::nics::nics(holder).is_empty()) {
-        None => Ok(Vec::new()),
-        Some(holder) => Err(deletion::refusal(format!(
-            "cannot be deleted while DCSMachine {} has its address; delete the Machine",
-            holder.name_any()
-        ))),
+    let Some(holder) = holder.filter(|holder| !crate::records::nics::nics(holder).is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let cluster = caches.cluster_of_machine(&holder, caches.owner_of(&holder).as_deref());
+    admit_deletion_of_used_claim(request, &holder.name_any(), cluster.as_deref())
+}
+
+/// `clusterctl move` deletes a claim before its machine, and removes its finalizers afterwards. A pause does not count in a
+/// namespace that is being deleted with its Cluster.
+fn admit_deletion_of_used_claim(request: &Request, holder: &str, cluster: Option<&Cluster>) -> ValidationResult {
+    if request.has_annotation(DELETE_FOR_MOVE) {
+        Ok(Vec::new())
+    } else if deletion::is_orphaning(request, cluster.filter(|cluster| !cluster.is_deleting())) {
+        Ok(vec![format!("DCSMachine {holder} has this address; keep its pool from assigning it again")])
+    } else {
+        Err(deletion::refusal(format!(
+            "cannot be deleted while DCSMachine {holder} has its address; delete the Machine"
+        )))
     }
 }
 
@@ -273,7 +293,29 @@ mod tests {
         let owner = Machine { metadata: serde_json::from_value(metadata).unwrap(), ..Machine::default() };
         let old = json!({"metadata": {"annotations": {annotation: ""}}});
         let request = Request { operation: Operation::Delete, old, is_from_garbage_collector, ..Request::default() };
-        assert_eq!(admit_machine_deletion(&request, &owner).is_ok(), is_admitted);
+        assert_eq!(admit_machine_deletion(&request, &owner, &Cluster::default()).is_ok(), is_admitted);
+        let while_paused = admit_machine_deletion(&request, &owner, &cluster(true));
+        assert_eq!(while_paused.is_ok(), is_admitted || !is_from_garbage_collector);
+    }
+
+    fn cluster(is_paused: bool) -> Cluster {
+        let mut cluster = Cluster::default();
+        cluster.spec.paused = Some(is_paused);
+        cluster
+    }
+
+    #[rstest::rstest]
+    #[case::by_hand("other", false, false)]
+    #[case::paused("other", true, true)]
+    #[case::moved(DELETE_FOR_MOVE, false, true)]
+    fn keeps_used_claim_unless_paused_or_moved(
+        #[case] annotation: &str,
+        #[case] is_paused: bool,
+        #[case] is_admitted: bool,
+    ) {
+        let old = json!({"metadata": {"annotations": {annotation: ""}}});
+        let request = Request { operation: Operation::Delete, old, ..Request::default() };
+        assert_eq!(admit_deletion_of_used_claim(&request, "m", Some(&cluster(is_paused))).is_ok(), is_admitted);
     }
 
     #[test]

@@ -187,6 +187,8 @@ fn keeps_the_hook_of_a_deleted_machine_that_may_join_a_single_voter() {
     (facts.machines[1].node, facts.machines[1].created) = (None, now() - 1.minutes());
     view(&mut facts).members.pop();
     assert_eq!(next(&facts).next, Err(Wait::Join("m2".to_owned())));
+    let (_, message) = next(&facts).next.unwrap_err().condition_message().unwrap();
+    assert!(message.contains("up to 10 minutes") && message.contains("quorum"), "{message}");
     facts.machines[1].created = now() - 11.minutes();
     assert_eq!(next(&facts).next, Ok(Step::RemovePreTerminateHook { machine: "m2".to_owned(), removal: None }));
 }

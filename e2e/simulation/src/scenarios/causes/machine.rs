@@ -1,10 +1,12 @@
 //! Faults that a `DCSMachine` reports.
 
+use cluster_api::labels::{CLONED_FROM_NAME, EXCLUDE_DRAINING};
 use dcs_controller::records::machine;
 use dcs_proto::{
     error::{FOREIGN_MACHINE, Reason, UPLOAD_DATASTORE, UPLOAD_HOST},
     v1::PowerState,
 };
+use manager::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{
@@ -366,6 +368,10 @@ pub(super) const CASES: &[Case] = &[
     ),
     Case::anytime(DCS_MACHINE, "VMNotFound", |story| story.site.lose_vm(), REPLACE_MACHINE),
     // Deletion.
+    Case::running(DCS_MACHINE, "DrainSkipped", delete_before_machine, |story, _| {
+        story.store().merge(MACHINE, ADDED, json!({"metadata": {"annotations": {EXCLUDE_DRAINING: ""}}}));
+        Ok(())
+    }),
     Case::running(DCS_MACHINE, "InUse", |story| story.delete(DCS_MACHINE, ADDED).is_ok(), REPLACE_MACHINE),
     Case::running(
         DCS_MACHINE,
@@ -452,4 +458,15 @@ fn add_stray_machine(story: &Story<'_>, cluster: Option<&str>) -> bool {
     }
     story.store().create(DCS_MACHINE, machine);
     true
+}
+
+/// Deletes a `DCSMachine` of a template, and its Machine some seconds later.
+fn delete_before_machine(story: &Story<'_>) -> bool {
+    if let Ok(deleted) = text(&story.get(DCS_MACHINE, ADDED), "/metadata/deletionTimestamp").parse() {
+        return story.user.world.journal.clock().now().duration_since(deleted).as_secs() > 1
+            && story.delete(MACHINE, ADDED).is_ok();
+    }
+    story.store().delete(DCS_MACHINE, ADDED);
+    story.damage(DCS_MACHINE, ADDED, json!({"metadata": {"annotations": {CLONED_FROM_NAME: "workers"}}}));
+    false
 }

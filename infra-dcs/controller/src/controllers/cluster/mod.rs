@@ -109,7 +109,7 @@ impl ClusterReconciler {
             writer: manager.writer(),
             events: manager.events(),
             secrets: manager.secrets(),
-            protected: ProtectedSecrets::new(manager),
+            protected: ProtectedSecrets::new(manager, caches),
             secret_checks,
             status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
             clock: manager.clock(),

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use cluster_api::{
     conditions::{ConditionUpdate, Status},
-    labels::RETAIN_VM,
+    labels::{CLONED_FROM_NAME, EXCLUDE_DRAINING, RETAIN_VM},
 };
 use dcs_proto::v1::PowerState;
 use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
 
 use super::{
     Decision, Fact, Facts, Plan, Step, address_claim,
@@ -58,6 +59,9 @@ pub(super) fn delete(facts: &Facts<'_>) -> Decision {
     if let Some(condition) = wait_for_machine(facts) {
         return wait(condition, None);
     }
+    if let Some(condition) = skipped_drain(facts) {
+        return wait(condition, Some(MISSING));
+    }
     let Some(attempt) = &facts.record.attempt else { return restoration::check_before_release(facts) };
     if let Some(infra) = facts.infra
         && let Some(condition) = refused_login(infra)
@@ -99,6 +103,23 @@ fn wait_for_machine(facts: &Facts<'_>) -> Option<ConditionUpdate> {
         }
     };
     Some(false_condition(condition_types::STOP_PENDING, reason, message))
+}
+
+/// Returns a condition if core Cluster API has skipped the drain because the `DCSMachine` was deleted before its Machine.
+/// For one that was made from a template, the webhook admits that only during a pause.
+fn skipped_drain(facts: &Facts<'_>) -> Option<ConditionUpdate> {
+    let owner = facts.owner.filter(|owner| !owner.annotations().contains_key(EXCLUDE_DRAINING))?;
+    let node = owner.node_name()?;
+    let is_early = deleted_at(facts) < owner.metadata.deletion_timestamp.as_ref()?.0;
+    if !is_early || facts.cluster?.is_deleting() || !facts.machine.annotations().contains_key(CLONED_FROM_NAME) {
+        return None;
+    }
+    let message = format!(
+        "the VM is kept, because Cluster API does not drain the Node of a deleted DCSMachine; drain Node {node}, then \
+         set annotation {EXCLUDE_DRAINING} on Machine {}",
+        owner.name_any()
+    );
+    Some(false_condition(condition_types::STOP_PENDING, "DrainSkipped", message))
 }
 
 /// Returns a condition with the finalizers that other components must remove. The component may have been uninstalled.

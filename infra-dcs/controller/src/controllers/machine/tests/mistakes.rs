@@ -18,6 +18,28 @@ fn keeps_vm_until_drain_and_hooks_of_its_machine_end() {
     assert_eq!(in_foreground.but(|fixture| fixture.owner = None).plan().step, Step::BeginShutdown);
 }
 
+#[test]
+fn keeps_vm_whose_drain_core_has_skipped() {
+    use cluster_api::labels::{CLONED_FROM_NAME, EXCLUDE_DRAINING};
+    let in_order = || {
+        Fixture::running().deleting().but(|fixture| {
+            fixture.machine.metadata.annotations.get_or_insert_default().insert(CLONED_FROM_NAME.into(), "t".into());
+            fixture.owner.as_mut().unwrap().status.as_mut().unwrap().node_ref = Some(from(json!({"name": "m"})));
+        })
+    };
+    let early = || in_order().but(|fixture| fixture.machine.metadata.deletion_timestamp = Some(from(json!(ago(60)))));
+    assert_eq!(outcome(&early()), (Step::Wait, "DrainSkipped".to_owned()));
+    let drained = early().but(|fixture| {
+        fixture.owner.as_mut().unwrap().metadata.annotations = Some(from(json!({EXCLUDE_DRAINING: ""})));
+    });
+    let with_cluster = early().but(|fixture| {
+        fixture.cluster.metadata.deletion_timestamp = Some(from(json!(ago(55))));
+    });
+    for fixture in [in_order(), drained, with_cluster] {
+        assert_eq!(fixture.plan().step, Step::BeginShutdown);
+    }
+}
+
 #[rstest]
 #[case::recorded(&["urn:system"], 2, false)]
 #[case::not_declared(&[], 2, false)]
