@@ -47,6 +47,7 @@ pub use crate::{
     errors::{ApiError, Qualified},
     patch::Patch,
     registry::Registry,
+    selectors::Selector,
     server::{
         Call, DeleteParams, Deleted, List, ListParams, Listener, NumberedSources, Options, Propagation, Server,
         Snapshot, Sources, Target, WriteParams,

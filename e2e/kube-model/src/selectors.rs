@@ -23,7 +23,7 @@ pub struct Selector {
 
 impl Selector {
     /// Parses both selectors of a request. Empty ones select everything.
-    pub fn parse(resource: &Resource, labels: &str, fields: &str) -> Result<Self, ApiError> {
+    pub(crate) fn parse(resource: &Resource, labels: &str, fields: &str) -> Result<Self, ApiError> {
         let labels = parse_labels(labels).map_err(ApiError::bad_request)?;
         let fields = parse_fields(fields)?;
         let is_known =

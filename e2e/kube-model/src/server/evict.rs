@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{DeleteParams, EVICTION, ListParams, Server, Target};
-use crate::{errors::ApiError, object, selectors::Selector, storage::key};
+use super::{DeleteParams, EVICTION, ListParams, Server, Target, WriteParams};
+use crate::{errors::ApiError, object, patch::Patch, selectors::Selector, storage::key};
 
 impl Server {
     /// Deletes a pod through its subresource, if its disruption budgets allow that.
@@ -22,6 +22,9 @@ impl Server {
         let pods = list("", "pods")?;
         if let Some(pod) = pods.iter().find(|pod| object::name(pod) == target.name) {
             list("policy", "poddisruptionbudgets")?.iter().try_for_each(|budget| check_budget(budget, pod, &pods))?;
+            let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI"});
+            let patch = Patch::Strategic(json!({"status": {"conditions": [condition]}}));
+            self.patch(&Target { subresource: "status".into(), ..target.clone() }, &patch, &WriteParams::default())?;
         }
         self.change(|state, clock| {
             let found = state.find(target)?;

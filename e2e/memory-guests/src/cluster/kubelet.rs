@@ -286,6 +286,9 @@ impl Kubelet {
                 continue;
             }
             if is_deleting(&pod) {
+                if pod["status"]["phase"] == "Running" {
+                    api.update_status(PODS, &pod, node::stopped_pod_status(&pod, self.vm.clock.now()));
+                }
                 api.delete(PODS, &pod, Some(0));
                 continue;
             }

@@ -63,7 +63,7 @@ pub fn status(kubelet: &Kubelet, config: &NodeConfig, node: &Value, now: Timesta
         ],
         "capacity": resources,
         "allocatable": resources,
-        "conditions": conditions.collect::<Value>(),
+        "conditions": with_other_conditions(node, conditions.collect()),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
         "nodeInfo": {
             "architecture": "amd64",
@@ -129,4 +129,44 @@ pub fn pod_status(pod: &Value, failure: Option<&str>, host: &str, address: &str,
         "podIPs": [{"ip": address}],
         "startTime": started,
     })
+}
+
+/// The status of a deleted pod whose containers have ended. A finalizer can keep such a pod.
+pub fn stopped_pod_status(pod: &Value, now: Timestamp) -> Value {
+    let now = time(now);
+    let conditions =
+        ["Ready", "ContainersReady"].map(|kind| new_condition(pod, kind, "False", "PodCompleted", "", &now));
+    let mut containers = pod["status"]["containerStatuses"].clone();
+    for container in containers.as_array_mut().into_iter().flatten() {
+        container["ready"] = false.into();
+        container["started"] = false.into();
+        container["state"] = json!({"terminated": {"exitCode": 0, "reason": "Completed", "finishedAt": now}});
+    }
+    let conditions = with_other_conditions(pod, conditions.into());
+    json!({"phase": "Succeeded", "conditions": conditions, "containerStatuses": containers})
+}
+
+/// Adds the conditions of an object that have other types. A kubelet keeps those that it does not write.
+fn with_other_conditions(object: &Value, mut conditions: Vec<Value>) -> Vec<Value> {
+    for other in object["status"]["conditions"].as_array().into_iter().flatten() {
+        if conditions.iter().all(|own| own["type"] != other["type"]) {
+            conditions.push(other.clone());
+        }
+    }
+    conditions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn evicted_pod_succeeds_and_keeps_the_condition_of_its_eviction() {
+        let conditions = ["Ready", "DisruptionTarget"].map(|kind| json!({"type": kind, "status": "True"}));
+        let mut pod = json!({"status": {"phase": "Running", "conditions": conditions}});
+        pod["status"] = stopped_pod_status(&pod, Timestamp::UNIX_EPOCH);
+        assert_eq!(pod["status"]["phase"], "Succeeded");
+        assert_eq!(condition(&pod, "Ready")["status"], "False");
+        assert_eq!(condition(&pod, "DisruptionTarget")["status"], "True");
+    }
 }

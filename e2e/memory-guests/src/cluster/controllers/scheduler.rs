@@ -1,8 +1,9 @@
 //! The scheduler: assigns each pod to the node with the fewest pods whose taints it tolerates and whose labels it
-//! selects.
+//! selects. It obeys the required anti-affinity of that pod, with each node as a domain of its own.
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use kube_model::Selector;
 use serde_json::{Value, json};
 
 use super::Context;
@@ -18,22 +19,30 @@ pub fn run(context: &Context<'_>) {
         .into_iter()
         .partition(|pod| pod["spec"]["nodeName"].as_str().is_some_and(|node| !node.is_empty()));
     let nodes = api.list(NODES);
-    let mut load: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut load: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
     for pod in &assigned {
-        *load.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default()).or_default() += 1;
+        load.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default()).or_default().push(pod);
     }
     for pod in pending.iter().filter(|pod| !is_deleting(pod)) {
         let fitting = nodes.iter().map(Arc::as_ref).filter(|node| fits(&pod["spec"], node));
-        if let Some(node) = fitting.min_by_key(|node| load.get(name(node)).copied().unwrap_or_default()) {
+        let pods_on = |node: &Value| load.get(name(node)).map_or(&[][..], Vec::as_slice);
+        let fitting = fitting.filter(|node| !pods_on(node).iter().any(|other| avoids(pod, other)));
+        if let Some(node) = fitting.min_by_key(|node| pods_on(node).len()) {
             // The next run repeats what fails.
             let _ = api.merge(PODS, namespace(pod), name(pod), json!({"spec": {"nodeName": name(node)}}));
-            *load.entry(name(node)).or_default() += 1;
+            load.entry(name(node)).or_default().push(pod);
         } else {
             let message = format!("0/{} nodes are available.", nodes.len());
             let condition = new_condition(pod, "PodScheduled", "False", "Unschedulable", &message, &context.now);
             api.update_status(PODS, pod, json!({"conditions": [condition]}));
         }
     }
+}
+
+fn avoids(pod: &Value, other: &Value) -> bool {
+    let terms = &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+    let selects = |term: &Value| Selector::of_labels(&term["labelSelector"]).matches(other);
+    namespace(pod) == namespace(other) && terms.as_array().into_iter().flatten().any(selects)
 }
 
 /// Whether a pod may run on a node.
