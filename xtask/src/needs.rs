@@ -15,6 +15,10 @@ pub enum Need {
     Flux,
     /// The images of the optional add-ons of the cluster templates.
     AddOns,
+    /// Cluster API's in-memory provider.
+    InMemoryProvider,
+    /// Cluster API's end-to-end specs.
+    ClusterApiSpecs,
     /// age, and the programs of etcd for the add-on.
     Backup,
     /// An S3 server, of which Debian has no package.

@@ -30,8 +30,9 @@ const NETWORKS: Range<u8> = 64..192;
 const LOCK_PORT: u16 = 14_999;
 /// Listeners on [`LOCK_PORT`], which the kernel closes when this process ends.
 static LOCKS: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
-/// Ports for environments. They are below the ephemeral ports, which the kernel may assign at any time.
-const PORTS: Range<u16> = 15_000..30_000;
+/// Ports for environments. They are below the ephemeral ports, which the kernel may assign at any time, and above
+/// the fixed ones of Cluster API's in-memory provider.
+const PORTS: Range<u16> = 20_100..32_000;
 /// Ports of the site: REST, uploads, control API.
 const SITE_PORTS: u16 = 3;
 const MANAGERS: u16 = 5;

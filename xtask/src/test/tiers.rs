@@ -143,6 +143,8 @@ pub fn provide_needs(guests: Guests, prepared: &Prepared, options: &Options, pro
             }
             Need::Flux => _ = toolchain::flux(progress)?,
             Need::AddOns => crate::add_ons::prepare(prepared, progress)?,
+            Need::InMemoryProvider => _ = toolchain::cluster_api::in_memory_provider(progress)?,
+            Need::ClusterApiSpecs => _ = toolchain::cluster_api::specs(progress)?,
             Need::Backup => {
                 packages::ensure_for_test("age", progress)?;
                 environment::build_backup(Build::Debug, progress)?;

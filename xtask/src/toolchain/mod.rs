@@ -6,6 +6,7 @@
 //! environment pin the same versions of the libraries that they share, so that Go compiles those once. Programs
 //! for users are built by [`exact`] instead.
 
+pub mod cluster_api;
 pub mod conformance;
 pub mod etcd;
 pub mod exact;

@@ -105,7 +105,7 @@ fn test_platform_is_smaller_than_the_product() {
 #[test]
 fn go_modules_pin_the_same_libraries() {
     for library in ["k8s.io/client-go", "google.golang.org/grpc", "google.golang.org/protobuf", "golang.org/x/net"] {
-        let mut versions = ["kubernetes", "cluster-api", "coredns", "flannel"]
+        let mut versions = ["kubernetes", "cluster-api", "cluster-api-specs", "coredns", "flannel"]
             .map(|folder| {
                 let text =
                     fs::read_to_string(paths::workspace().join("e2e/toolchain").join(folder).join("go.mod")).unwrap();

@@ -40,6 +40,7 @@ mod takeover;
 mod teams;
 mod traces;
 mod upgrade;
+mod upstream;
 mod user;
 mod virtual_address;
 pub mod workload;
@@ -171,6 +172,10 @@ enum Run {
     InPlace,
     /// The workers belong to a `MachinePool`.
     MachinePool,
+    /// The infrastructure is that of Cluster API's in-memory provider.
+    InMemoryProvider,
+    /// One of Cluster API's end-to-end specs.
+    Spec(upstream::Spec),
     /// Rotate, roll out, restore and repair one cluster.
     Year,
     /// Run the conformance tests of Kubernetes.
@@ -207,6 +212,26 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::Crashes,
     },
     Scenario { name: "the commands of the manual work", clusters: &[], run: Run::Manual },
+    Scenario {
+        name: "Cluster API's in-memory provider creates, upgrades and deletes a cluster",
+        clusters: &[(60, 3, 2, BootFormat::Ignition)],
+        run: Run::InMemoryProvider,
+    },
+    Scenario {
+        name: "Cluster API's KCPRemediationSpec",
+        clusters: &[(61, 3, 0, BootFormat::Ignition)],
+        run: Run::Spec(upstream::Spec::Remediation),
+    },
+    Scenario {
+        name: "Cluster API's KCPInfraAdoptionSpec",
+        clusters: &[(62, 1, 0, BootFormat::Ignition)],
+        run: Run::Spec(upstream::Spec::Adoption),
+    },
+    Scenario {
+        name: "Cluster API's NodeDrainTimeoutSpec",
+        clusters: &[(63, 3, 1, BootFormat::Ignition)],
+        run: Run::Spec(upstream::Spec::Drain),
+    },
     Scenario {
         name: "clusterctl replaces upstream's kubeadm providers, restores them, and moves the cluster",
         clusters: &[(9, 1, 1, BootFormat::Ignition)],
@@ -545,6 +570,7 @@ impl Scenario {
             Run::GitOps | Run::Mistakes | Run::Released | Run::LostQuorum | Run::EtcdRotation => {
                 guests == Guests::Memory
             }
+            Run::InMemoryProvider | Run::Spec(_) => guests == Guests::Memory,
             Run::Outages | Run::SiteFaults | Run::Rehearsal => guests == Guests::Memory,
             Run::AbortedRotation | Run::InPlace | Run::MachinePool | Run::Teams => guests == Guests::Memory,
             Run::Rollout { .. } | Run::Rotation | Run::Year | Run::ExternalEtcd | Run::ExternalAuthority => {
@@ -571,6 +597,8 @@ impl Scenario {
             Run::Manual => &[Need::Jq],
             Run::FirstWorkload => &[Need::AddOns],
             Run::GitOps => &[Need::Lua, Need::Flux],
+            Run::InMemoryProvider => &[Need::InMemoryProvider],
+            Run::Spec(_) => &[Need::ClusterApiSpecs],
             Run::Released => &[Need::LastRelease],
             Run::KubernetesTests | Run::SelectedKubernetesTests => &[Need::KubernetesTests],
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
@@ -595,7 +623,7 @@ impl Scenario {
     fn needs_soak(&self, guests: Guests) -> bool {
         let needs_nodes = matches!(self.run, Run::CloudInit | Run::Conformance | Run::DefaultTemplate);
         matches!(self.run, Run::SingleCrashes | Run::Released | Run::LostQuorum | Run::AbortedRotation)
-            || matches!(self.run, Run::Outages | Run::SiteFaults | Run::Rehearsal | Run::Teams)
+            || matches!(self.run, Run::Outages | Run::SiteFaults | Run::Rehearsal | Run::Teams | Run::Spec(_))
             || guests != Guests::Memory && !needs_nodes
     }
 
@@ -679,6 +707,8 @@ impl Scenario {
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::InPlace => in_place::run(environment, &shapes[0], progress).await?,
             Run::MachinePool => machine_pool::run(environment, &shapes[0], progress).await?,
+            Run::InMemoryProvider => upstream::in_memory::run(environment, &shapes[0], progress).await?,
+            Run::Spec(spec) => spec.run(environment, &shapes[0], progress).await?,
             Run::ExternalEtcd => external::etcd(environment, &shapes[0], progress).await?,
             Run::ExternalAuthority => external::certificate_authority(environment, &shapes[0], progress).await?,
             Run::Released => released::run(environment, &shapes[0], progress).await?,
