@@ -33,7 +33,10 @@ pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
         command::run(add.args(links.map(|applet| format!("--link=/bin/{applet}=busybox"))).args(content), &stage)
     };
     let file = |dir: &Path, name: &str| format!("--file={name}={}", dir.join(name).display());
-    add("busybox", json!({"Cmd": ["sh"]}), &[])?;
+    // Tests expect `sh` to pass on variables such as `data-1`, which that of Debian's busybox drops. Others expect the
+    // messages of busybox from `/bin/sh`.
+    let shell = ["--program=/bin/bash", "--link=/usr/bin/sh=/bin/bash"].map(str::to_owned);
+    add("busybox", json!({"Cmd": ["sh"]}), &shell)?;
 
     let mut agnhost = vec![file(&programs, "agnhost"), "--link=agnhost-2=agnhost".to_owned()];
     agnhost.extend(["localhost.crt", "localhost.key"].map(|name| file(&sources.join("agnhost/porter"), name)));
