@@ -18,7 +18,7 @@ pub struct AddArgs {
     /// Tag of the image, which is also served with a suffix [default: all tags]
     #[arg(long)]
     tag: Option<String>,
-    /// Fields of the image's configuration, such as {"Entrypoint": ["/app"]}
+    /// Fields of the image's configuration, such as `{"Entrypoint": ["/app"]}`
     #[arg(long, value_name = "JSON", default_value = "{}")]
     config: String,
     /// A file of this host, which becomes executable

@@ -1,4 +1,4 @@
-//! An OpenID Connect provider with one user.
+//! An OIDC provider with one user.
 
 use std::{io, net::Ipv4Addr};
 

@@ -35,7 +35,7 @@ fn keeps_vm_whose_drain_core_has_skipped() {
     let with_cluster = early().but(|fixture| {
         fixture.cluster.metadata.deletion_timestamp = Some(from(json!(ago(55))));
     });
-    for fixture in [in_order(), drained, with_cluster] {
+    for fixture in [&in_order(), &drained, &with_cluster] {
         assert_eq!(fixture.plan().step, Step::BeginShutdown);
     }
 }
