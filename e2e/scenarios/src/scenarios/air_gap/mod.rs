@@ -68,6 +68,8 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     workload::check(environment, shape, progress).await?;
     invariants::hold(environment, shape).await?;
     steps::delete(environment, shape, progress).await?;
+    // These have several gigabytes.
+    user.run(environment, "rm -r images.tar upgrade.tar registry").await?;
     user.run(environment, "kubectl delete clusterclass/dcs secret/registry-login").await.map(drop)
 }
 
