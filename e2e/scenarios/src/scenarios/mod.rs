@@ -180,8 +180,6 @@ enum Run {
     Year,
     /// Run the conformance tests of Kubernetes.
     KubernetesTests,
-    /// Run those that other scenarios also run, on a new cluster.
-    SelectedKubernetesTests,
     /// etcd runs outside of the cluster.
     ExternalEtcd,
     /// The key of the cluster's authority is kept outside.
@@ -399,11 +397,6 @@ const SCENARIOS: &[Scenario] = &[
         run: Run::KubernetesTests,
     },
     Scenario {
-        name: "selected tests of Kubernetes pass with one worker",
-        clusters: &[(71, 1, 1, BootFormat::Ignition)],
-        run: Run::SelectedKubernetesTests,
-    },
-    Scenario {
         name: "recovery with crashes: two rollbacks from S3, and a repair",
         clusters: &[(29, 1, 1, BootFormat::CloudConfig)],
         run: Run::Recovery,
@@ -579,7 +572,7 @@ impl Scenario {
             Run::AirGap => guests == Guests::Sandbox,
             Run::SelfHosted | Run::VirtualAddress | Run::Upgrade | Run::DefaultTemplate => guests == Guests::Sandbox,
             Run::FirstWorkload => guests == Guests::Sandbox,
-            Run::KubernetesTests | Run::SelectedKubernetesTests => guests == Guests::Sandbox,
+            Run::KubernetesTests => guests == Guests::Sandbox,
             Run::Recovery | Run::RecoveryObstacles | Run::LostManagement | Run::RestoreOnNodeImage => {
                 guests == Guests::Sandbox
             }
@@ -600,7 +593,7 @@ impl Scenario {
             Run::InMemoryProvider => &[Need::InMemoryProvider],
             Run::Spec(_) => &[Need::ClusterApiSpecs],
             Run::Released => &[Need::LastRelease],
-            Run::KubernetesTests | Run::SelectedKubernetesTests => &[Need::KubernetesTests],
+            Run::KubernetesTests => &[Need::KubernetesTests],
             Run::SelfHosted => &[Need::Release, Need::Backup, Need::Minio],
             Run::AirGap => &[Need::Jq, Need::Registry, Need::NextKubernetes],
             Run::Upgrade => &[Need::NextKubernetes],
@@ -703,7 +696,6 @@ impl Scenario {
             Run::Rotation => rotation::of_everything(environment, &shapes[0], progress).await?,
             Run::Year => rotation::year::run(environment, &shapes[0], progress).await?,
             Run::KubernetesTests => kubernetes_tests::run(environment, &shapes[0], progress).await?,
-            Run::SelectedKubernetesTests => kubernetes_tests::run_selection(environment, &shapes[0], progress).await?,
             Run::Upgrade => upgrade::run(environment, shapes, progress).await?,
             Run::InPlace => in_place::run(environment, &shapes[0], progress).await?,
             Run::MachinePool => machine_pool::run(environment, &shapes[0], progress).await?,

@@ -95,13 +95,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     steps::delete(environment, shape, progress).await
 }
 
-/// Creates a cluster from the default template, and runs the selection.
-pub async fn run_selection(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    create(environment, shape, progress).await?;
-    check_selection(environment, shape, progress).await?;
-    steps::delete(environment, shape, progress).await
-}
-
 /// Runs quick tests for which one worker is enough. Each must pass at its first attempt.
 pub async fn check_selection(environment: &Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let stage = progress.stage("selected conformance tests");
