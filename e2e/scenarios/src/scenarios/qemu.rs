@@ -90,10 +90,11 @@ pub async fn node_image(environment: &mut Environment, shapes: &[Shape], progres
         check(environment, shape, &worker, &kept).await?;
         let other = run(environment, IDENTITY).await?;
         ensure!(identity.lines().all(|line| !other.contains(line)), "two machines share a part of\n{identity}");
-        kubernetes_tests::check_selection(environment, shape, progress).await?;
-        // This is last, because the add-on is pulled and has `kube-` in its name, like the images of kubeadm.
+        // This follows the checks of the image, because the add-on is pulled and has `kube-` in its name, like the images of kubeadm.
         network_policy::install(environment, shape).await?;
         network_policy::check(environment, shape, [&control_plane, &worker], TIMEOUT / 4, progress).await?;
+        // One test at a time: with three, a pod on one emulated CPU can miss the five minutes that a test allows.
+        kubernetes_tests::check_selection(environment, shape, 1, progress).await?;
         invariants::hold(environment, shape).await?;
         steps::delete_within(environment, shape, TIMEOUT, progress).await?;
     }

@@ -40,8 +40,6 @@ const PARALLEL: Group = Group { name: "parallel", tests_per_part: 100, processes
 const SERIAL: Group = Group { name: "serial", tests_per_part: 10, processes: 1 };
 /// Tests that have failed. Ginkgo runs the serial ones alone.
 const REPEATED: Group = Group { name: "repeated", tests_per_part: 10, processes: 2 };
-/// Processes for the selection, whose only worker can be emulated.
-const SELECTION_PROCESSES: usize = 3;
 
 /// The content of `lists.yaml`.
 #[derive(Deserialize)]
@@ -96,12 +94,17 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
 }
 
 /// Runs quick tests for which one worker is enough. Each must pass at its first attempt.
-pub async fn check_selection(environment: &Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+pub async fn check_selection(
+    environment: &Environment,
+    shape: &Shape,
+    processes: usize,
+    progress: &Progress,
+) -> Result<()> {
     let stage = progress.stage("selected conformance tests");
     let suite = Suite::new(environment, shape, progress).await?;
     let names = suite.names().await?;
     let tests = Lists::read()?.selection.iter().map(|text| find(&names, text)).collect::<Result<Vec<_>>>()?;
-    let failures = failures(&suite.run("selection", &tests, SELECTION_PROCESSES).await?);
+    let failures = failures(&suite.run("selection", &tests, processes).await?);
     ensure!(failures.is_empty(), "conformance tests have failed:\n{}", failures.join("\n"));
     stage.done(format!("{} passed", tests.len()));
     Ok(())

@@ -68,7 +68,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         "a first CA is trusted"
     );
     progress.line("The data is there, and the first credentials are refused.");
-    kubernetes_tests::check_selection(environment, &user.shape, progress).await?;
+    kubernetes_tests::check_selection(environment, &user.shape, 3, progress).await?;
     invariants::hold(environment, &user.shape).await?;
     steps::delete(environment, &user.shape, progress).await
 }
