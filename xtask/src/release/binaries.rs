@@ -4,7 +4,11 @@ use std::{env, path::PathBuf, process::Command};
 
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
-use xtask::{command, packages, paths, progress::Progress};
+use xtask::{
+    command, packages, paths,
+    progress::Progress,
+    providers::{PLUGIN, RELEASED},
+};
 
 /// Processor architecture of a binary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -99,13 +103,14 @@ pub fn architectures(selected: &[Architecture]) -> Result<Vec<Architecture>> {
     Ok(available)
 }
 
-/// Builds programs of the product, and returns their directory.
-pub fn build_products(
-    names: &[&str],
-    architecture: Architecture,
-    progress: &Progress,
-) -> Result<PathBuf> {
-    Ok(build(names, &["--release"], architecture, progress)?.join("release"))
+/// Builds the programs of the product, and returns their directory.
+///
+/// They are always built together. How Cargo compiles a library depends on all selected programs,
+/// so another selection would give a provider another image.
+pub fn build_products(architecture: Architecture, progress: &Progress) -> Result<PathBuf> {
+    let images = RELEASED.iter().flat_map(|provider| provider.images);
+    let names: Vec<_> = images.map(|(name, _)| *name).chain([PLUGIN]).collect();
+    Ok(build(&names, &["--release"], architecture, progress)?.join("release"))
 }
 
 /// Builds programs of the test platform, and returns their directory. They enable other features of

@@ -33,7 +33,7 @@ const FILES: [&str; 6] = [
 pub fn write(output: &Path, architecture: Architecture, progress: &Progress) -> Result<()> {
     let images = PROVIDERS.iter().flat_map(|provider| provider.images);
     let products: Vec<_> = images.map(|(name, _)| *name).chain([PLUGIN]).collect();
-    let of_products = binaries::build_products(&products, architecture, progress)?;
+    let of_products = binaries::build_products(architecture, progress)?;
     let of_tests = binaries::build_test_programs(&TEST_PROGRAMS, architecture, progress)?;
     let of_go = Selection::new(Needs::default(), Build::Debug, None)?.provide(progress)?;
 

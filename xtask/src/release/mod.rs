@@ -213,14 +213,9 @@ fn write_images(
         let images = pending.provider.images.iter();
         images.map(|(name, _)| (*name, pending.version.as_str()))
     });
-    let names: Vec<_> = programs
-        .clone()
-        .map(|(name, _)| name)
-        .chain([PLUGIN])
-        .collect();
     let mut binaries = Vec::new();
     for &architecture in architectures {
-        let directory = binaries::build_products(&names, architecture, progress)?;
+        let directory = binaries::build_products(architecture, progress)?;
         // `basalt-backup export` runs where no management cluster is left.
         if has_backup {
             let program = BACKUP.images[0].0;

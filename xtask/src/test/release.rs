@@ -128,7 +128,7 @@ pub fn is_never_overwritten() -> Result<()> {
     Ok(())
 }
 
-/// A build in another directory gives the same digests.
+/// A build in another directory gives the same digests, also if it selects only one provider.
 pub fn is_reproducible(progress: &Progress) -> Result<()> {
     build(progress)?;
     let stage = progress.stage("release in another directory");
@@ -138,8 +138,11 @@ pub fn is_reproducible(progress: &Progress) -> Result<()> {
         "--without-demo",
         "--without-load-balancer",
     ];
-    command::run(checkout.release().args(options), &stage)?;
     for provider in RELEASED {
+        command::run(
+            checkout.release().arg(provider.directory).args(options),
+            &stage,
+        )?;
         for (name, _) in provider.images {
             let layout = format!("images/{name}-{}", provider.version()?);
             let first = oci_image::digest_of_layout(&paths::test_release().join(&layout))?;
