@@ -7,7 +7,7 @@ use environment::providers::{BOOTSTRAP, CONTROL_PLANE, CORE, DCS};
 use super::{
     api_server::Counters,
     record::{Phase, Run},
-    run::{CREATE, IDLE},
+    run::{CREATE, IDLE, UPGRADES},
     statistics::{Spread, number, percent},
 };
 use crate::measure::Requests;
@@ -41,6 +41,10 @@ pub fn one(run: &Run) -> String {
             idleness(idle)
         ));
         text.push_str(&server(&idle.server));
+    }
+    if let Some(upgrade) = upgrade(run) {
+        text.push_str("\nUpgrade:\n");
+        text.push_str(&costs(&upgrade, usize::from(run.clusters)));
     }
     if let Some(last) = run.phases.last() {
         text.push_str(&format!("\nFrom creation to {}:\n", last.name));
@@ -87,8 +91,19 @@ fn phases(run: &Run) -> String {
 
 /// Returns the sum of all phases.
 fn total(run: &Run) -> Phase {
+    sum(&run.phases)
+}
+
+/// Returns the sum of the phases of the upgrade, if the run has all of them.
+fn upgrade(run: &Run) -> Option<Phase> {
+    let phases: Option<Vec<_>> = UPGRADES.iter().map(|(name, _)| run.phase(name)).collect();
+    phases.map(sum)
+}
+
+fn sum<'a>(phases: impl IntoIterator<Item = &'a Phase>) -> Phase {
     let mut total = Phase::default();
-    for phase in &run.phases {
+    for phase in phases {
+        total.seconds += phase.seconds;
         for (name, used) in &phase.processes {
             let sum = total.processes.entry(name.clone()).or_default();
             sum.cpu_seconds += used.cpu_seconds;
@@ -225,6 +240,9 @@ fn most<'a>(counts: impl Iterator<Item = (&'a String, usize)>) -> String {
     }
 }
 
+/// Adds a row with a value of both runs, unless one of them lacks the value.
+type AddRow<'a> = dyn FnMut(&str, &dyn Fn(&Run) -> Option<f64>) + 'a;
+
 /// Compares this project's providers with upstream's.
 pub fn compare(basalt: &Run, upstream: &Run) -> String {
     let mut text = format!(
@@ -315,7 +333,33 @@ pub fn compare(basalt: &Run, upstream: &Run) -> String {
     row("watches: sent until available, MiB", &|run| {
         Some(mebibytes(create(run)?.server.watch_bytes()))
     });
+    compare_upgrades(&mut row);
     text
+}
+
+fn compare_upgrades(row: &mut AddRow<'_>) {
+    row("upgrade: all, s", &|run| Some(upgrade(run)?.seconds));
+    let groups = [
+        ("bootstrap", &[BOOTSTRAP.name][..]),
+        ("control plane", &[CONTROL_PLANE.name]),
+        ("both", REPLACED),
+    ];
+    for (label, names) in groups {
+        row(&format!("upgrade: CPU of {label}, s"), &|run| {
+            let processes = upgrade(run)?.processes;
+            names
+                .iter()
+                .map(|name| Some(processes.get(*name)?.cpu_seconds))
+                .sum()
+        });
+        row(&format!("upgrade: writes of {label} per cluster"), &|run| {
+            let requests = upgrade(run)?.requests;
+            names
+                .iter()
+                .map(|name| Some(per_cluster(requests.get(*name)?, run.clusters.into())))
+                .sum()
+        });
+    }
 }
 
 fn per_cluster(requests: &Requests, clusters: usize) -> f64 {
@@ -449,6 +493,31 @@ pub mod tests {
         assert_eq!(
             text.lines().last().unwrap().split_whitespace().last(),
             Some("+0.5")
+        );
+    }
+
+    #[test]
+    fn adds_the_phases_of_an_upgrade() {
+        let upgraded = |mut run: Run| {
+            let create = run.phases[0].clone();
+            run.phases.extend(UPGRADES.map(|(name, _)| Phase {
+                name: name.to_owned(),
+                ..create.clone()
+            }));
+            run
+        };
+        let text = compare(
+            &upgraded(example(Managers::Basalt, 2.0)),
+            &upgraded(example(Managers::Upstream, 8.0)),
+        );
+        assert_eq!(line(&text, "upgrade: all, s"), ["200.0", "200.0", "1.00"]);
+        assert_eq!(
+            line(&text, "upgrade: CPU of bootstrap, s"),
+            ["4.0", "16.0", "0.25"]
+        );
+        assert_eq!(
+            line(&text, "upgrade: writes of bootstrap per cluster"),
+            ["50.0", "50.0", "1.00"]
         );
     }
 

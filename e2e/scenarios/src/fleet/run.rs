@@ -39,6 +39,12 @@ pub const CREATE: &str = "create";
 /// Phase in which nothing is changed.
 pub const IDLE: &str = "idle";
 
+/// Phases of an upgrade of Kubernetes, and the machines that each replaces.
+pub const UPGRADES: [(&str, Role); 2] = [
+    ("upgrade control planes", Role::ControlPlane),
+    ("upgrade workers", Role::Worker),
+];
+
 /// Number of clusters that are changed at the same time.
 const CONCURRENT_CHANGES: usize = 8;
 /// Number of unrelated Secrets that are created at the same time.
@@ -105,11 +111,7 @@ pub async fn run(
         fleet.change(name, &all, scale, complete(workers)).await?;
     }
     let machines = plan.machines(plan.workers);
-    let upgrades = [
-        ("upgrade control planes", Role::ControlPlane),
-        ("upgrade workers", Role::Worker),
-    ];
-    for (name, role) in upgrades {
+    for (name, role) in UPGRADES {
         let upgrade =
             |client, shape| actions::upgrade(client, shape, role, plan.next_version.clone());
         let is_done = |state: &State| state.upgraded(machines, role, &plan.next_version);
