@@ -351,7 +351,11 @@ impl Writer {
             .merge_guarded(object, json!({"metadata": {"finalizers": finalizers}}))
             .await
         {
-            Ok(_) => Ok(()),
+            Ok(_) => {
+                // If this has removed the object, the response has its old resource version.
+                self.record_deletion(object);
+                Ok(())
+            }
             Err(error) if is_not_found(&error) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -456,12 +460,7 @@ impl Writer {
             .await
         {
             Ok(_) => {
-                let version = version_number(object.resource_version().as_deref());
-                self.unobserved_writes.record::<K>(
-                    key,
-                    ExpectedState::DeletedOrAfter(version),
-                    self.clock.monotonic(),
-                );
+                self.record_deletion(object);
                 Ok(())
             }
             Err(error) if is_not_found(&error) => Ok(()),
@@ -475,6 +474,16 @@ impl Writer {
             field_manager: Some(self.manager.to_owned()),
             ..PatchParams::default()
         }
+    }
+
+    /// Records that an object was removed, or changed on its way to that.
+    fn record_deletion<K: WritableResource>(&self, read: &K) {
+        let version = version_number(read.resource_version().as_deref());
+        self.unobserved_writes.record::<K>(
+            ObjectKey::of(read),
+            ExpectedState::DeletedOrAfter(version),
+            self.clock.monotonic(),
+        );
     }
 
     fn record_write<K: WritableResource>(&self, written: &K) {

@@ -26,7 +26,7 @@ use crate::{
         nics::{nics, of_vms_without_machine},
         recent_calls::RecentCalls,
         restart::{RestartRequest, restart_request},
-        unwritten::UnwrittenRecords,
+        unwritten::{IndexValues, UnwrittenRecords},
     },
     site::Identities,
 };
@@ -199,7 +199,7 @@ impl Caches {
     /// Returns the machines that have an IP address.
     pub fn machines_with_address(&self, address: &str) -> Vec<Arc<DCSMachine>> {
         let has_address =
-            |machine: &DCSMachine| nics(machine).iter().any(|nic| nic.address == address);
+            |indexed: &IndexValues| indexed.addresses.iter().any(|own| own == address);
         self.unwritten
             .correct(self.machines.by_index(BY_ADDRESS, address), has_address)
     }
@@ -242,8 +242,8 @@ impl Caches {
     /// Returns the machines that wait for a task of a site.
     pub fn machines_of_task(&self, task: &str) -> Vec<Arc<DCSMachine>> {
         self.unwritten
-            .correct(self.machines.by_index(BY_TASK, task), |machine| {
-                task_of(machine).as_deref() == Some(task)
+            .correct(self.machines.by_index(BY_TASK, task), |indexed| {
+                indexed.task.as_deref() == Some(task)
             })
     }
 

@@ -11,7 +11,10 @@ use kube::ResourceExt;
 use manager::ObjectKey;
 use parking_lot::Mutex;
 
-use super::machine::{ANNOTATION, MachineRecord};
+use super::{
+    machine::{ANNOTATION, MachineRecord},
+    nics::nics,
+};
 use crate::api::DCSMachine;
 
 /// The unwritten records of all machines; cheap to clone.
@@ -26,6 +29,16 @@ struct Change {
     /// The record that the API server had.
     stored: Option<String>,
     since: Timestamp,
+    indexed: IndexValues,
+}
+
+/// The values by which a machine with an unwritten record is found. They are kept, so that a query
+/// need not parse every record.
+pub struct IndexValues {
+    /// IP addresses of its NICs.
+    pub addresses: Vec<String>,
+    /// ID of the task that it waits for.
+    pub task: Option<String>,
 }
 
 impl UnwrittenRecords {
@@ -35,6 +48,10 @@ impl UnwrittenRecords {
         let before = changed
             .annotations_mut()
             .insert(ANNOTATION.to_owned(), record.to_annotation());
+        let indexed = IndexValues {
+            addresses: nics(&changed).into_iter().map(|nic| nic.address).collect(),
+            task: record.task.as_ref().map(|task| task.id.clone()),
+        };
         let key = ObjectKey::of(machine);
         let mut changes = self.changes.lock();
         let (stored, since) = changes
@@ -46,6 +63,7 @@ impl UnwrittenRecords {
                 machine: Arc::new(changed),
                 stored,
                 since,
+                indexed,
             },
         );
     }
@@ -92,15 +110,15 @@ impl UnwrittenRecords {
     pub fn correct(
         &self,
         mut found: Vec<Arc<DCSMachine>>,
-        matches: impl Fn(&DCSMachine) -> bool,
+        matches: impl Fn(&IndexValues) -> bool,
     ) -> Vec<Arc<DCSMachine>> {
         let changes = self.changes.lock();
         found.retain(|machine| !changes.contains_key(&ObjectKey::of(&**machine)));
         found.extend(
             changes
                 .values()
-                .map(|change| Arc::clone(&change.machine))
-                .filter(|machine| matches(machine)),
+                .filter(|change| matches(&change.indexed))
+                .map(|change| Arc::clone(&change.machine)),
         );
         found
     }
@@ -109,7 +127,10 @@ impl UnwrittenRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::DCSMachineSpec;
+    use crate::{
+        api::DCSMachineSpec,
+        records::machine::{Task, Work},
+    };
 
     fn machine(uid: &str, record: &MachineRecord) -> Arc<DCSMachine> {
         let mut machine = DCSMachine::new("m", DCSMachineSpec::default());
@@ -128,7 +149,12 @@ mod tests {
             ..MachineRecord::default()
         };
         let started = MachineRecord {
-            started_at: Some(Timestamp::UNIX_EPOCH),
+            task: Some(Task {
+                id: "start".to_owned(),
+                work: Work::PowerOn,
+                since: Timestamp::UNIX_EPOCH,
+                seen: None,
+            }),
             ..moved.clone()
         };
         let read = |machine: &DCSMachine| MachineRecord::from_machine(machine).unwrap();
@@ -150,13 +176,15 @@ mod tests {
             );
             assert_eq!(
                 records
-                    .correct(Vec::new(), |machine| read(machine).moved)
+                    .correct(Vec::new(), |indexed| indexed.task.is_some())
                     .len(),
                 1
             );
             assert!(
                 records
-                    .correct(vec![machine("a", &stored)], |machine| !read(machine).moved)
+                    .correct(vec![machine("a", &stored)], |indexed| indexed
+                        .task
+                        .is_none())
                     .is_empty()
             );
 

@@ -6,6 +6,7 @@
 )]
 
 mod addresses;
+mod clusters;
 mod held_up;
 mod identities;
 mod machines;

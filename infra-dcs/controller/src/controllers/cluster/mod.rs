@@ -247,10 +247,16 @@ impl Reconciler for ClusterReconciler {
         if context.infra.metadata.deletion_timestamp.is_some() {
             return self.delete(&context).await;
         }
-        if let Some(delay) = self.status_delay.remaining(
-            key,
-            context.cluster.is_none() && context.infra.status.is_none(),
-        ) {
+        // A new object has a status too, because the CRD has a default for it.
+        let is_new = context
+            .infra
+            .status
+            .as_ref()
+            .is_none_or(|status| status.conditions.is_empty());
+        if let Some(delay) = self
+            .status_delay
+            .remaining(key, context.cluster.is_none() && is_new)
+        {
             return Ok(Outcome::Requeue(delay));
         }
         if context.cluster.is_none() {

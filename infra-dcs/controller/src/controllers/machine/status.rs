@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use super::events;
 use crate::{
     api::{
-        Condition, DCSMachine, DCSMachineStatus, Initialization, STALLED, condition_types,
+        Condition, DCSMachine, DCSMachineStatus, Initialization, STALLED, condition,
+        condition_types,
         machine::{Address, AddressType},
         settle_conditions, stalled,
     },
@@ -21,7 +22,7 @@ use crate::{
 pub const UNREADABLE: &str = "RecordUnreadable";
 
 /// Reasons of the steps that every machine takes.
-const STEPS: [&str; 11] = [
+const STEPS: [&str; 14] = [
     "WaitingForOwner",
     "WaitingForClusterInfrastructure",
     "WaitingForBootstrapData",
@@ -33,6 +34,9 @@ const STEPS: [&str; 11] = [
     "Starting",
     "Detaching",
     "DetachingMedia",
+    "WaitingForStop",
+    "Stopped",
+    "Deleting",
 ];
 
 /// Returns the status of the machine.
@@ -114,8 +118,10 @@ pub fn is_progress(machine: &DCSMachine, status: &DCSMachineStatus) -> bool {
                 || has_reason(condition, &["WaitingForNode"])
         }
     };
+    let shows_deletion =
+        |status: &DCSMachineStatus| condition(&status.conditions, common::DELETING).is_some();
     *status != before
-        && machine.metadata.deletion_timestamp.is_none()
+        && shows_deletion(&before) == shows_deletion(status)
         && status.ready.unwrap_or_default() == before.ready.unwrap_or_default()
         && status
             .conditions

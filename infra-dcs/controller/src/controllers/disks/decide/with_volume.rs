@@ -425,9 +425,15 @@ fn grow(
 }
 
 fn attached(record: &DiskRecord) -> PlanBuilder {
+    // The first use of a new disk is recorded soon. Dropping its ended task only then saves a
+    // write.
+    let task = record
+        .task
+        .clone()
+        .filter(|task| task.work == Work::Attach && !record.used);
     let attached = plan(
         &DiskRecord {
-            task: None,
+            task,
             failure: None,
             ..record.clone()
         },

@@ -644,6 +644,13 @@ pub(super) fn changed_record(
             }
             "machine-record-progress"
         }
+        Step::RecordStartWithoutMedia => {
+            record.started_at = Some(now);
+            if let Some(media) = &mut record.media {
+                media.on_power = true;
+            }
+            "machine-record-drive"
+        }
         Step::RequestDisks(request) => {
             record.disks = Some(*request);
             "machine-ask-disks"

@@ -347,8 +347,13 @@ impl MachineReconciler {
                     task: task_record(&task, work, now),
                     ..context.record.clone()
                 };
-                let is_first_start =
-                    work == Work::PowerOn && context.machine.spec.provider_id.is_none();
+                // After a crash, the VM shows whether these calls must be repeated.
+                let can_wait = match work {
+                    Work::AttachMedia => context.record.started_at.is_none(),
+                    Work::PowerOn => context.machine.spec.provider_id.is_none(),
+                    Work::DetachMedia => true,
+                    _ => false,
+                };
                 match work {
                     Work::PowerOn => record.started_at = record.started_at.or(Some(now)),
                     Work::AttachMedia => {
@@ -364,7 +369,7 @@ impl MachineReconciler {
                     Work::Move => record.moved = true,
                     _ => {}
                 }
-                if is_first_start || work == Work::DetachMedia {
+                if can_wait {
                     return self.record_later(effect, context, &record).await;
                 }
                 fault::around(effect, self.patch(context, &record, json!({}))).await

@@ -222,6 +222,9 @@ fn provision(facts: &Facts<'_>, attempt: &Attempt) -> Decision {
         ),
     };
     match vm.state() {
+        PowerState::Running if has_unrecorded_start(facts) && vm.boot_media.is_empty() => {
+            plan(Step::RecordStartWithoutMedia)
+        }
         // If the drive accepts a medium only while the VM is running, the guest gets it late.
         PowerState::Running if lacks_media(facts, vm, failure.is_some()) => {
             after(Step::AttachMedia)
@@ -286,6 +289,12 @@ fn provision(facts: &Facts<'_>, attempt: &Attempt) -> Decision {
 fn poll(reason: &str, message: impl Into<String>) -> Decision {
     let condition = false_condition(condition_types::PROVISIONED, reason, message);
     wait(condition, Some(POLL))
+}
+
+/// Returns whether a crash or a pause has lost the record of the attachment and of the start of a
+/// running VM. Both are only written with the provider ID.
+fn has_unrecorded_start(facts: &Facts<'_>) -> bool {
+    facts.record.media.is_some() && facts.record.started_at.is_none()
 }
 
 /// Returns whether the boot medium must be attached now.

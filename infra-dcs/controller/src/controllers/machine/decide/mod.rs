@@ -258,10 +258,13 @@ fn check_prerequisites(facts: &Facts<'_>, owner: &Machine) -> Option<Decision> {
         );
     }
     if owner.spec.bootstrap.data_secret_name.is_none() {
-        return waiting(
+        let condition = false_condition(
+            condition_types::PROVISIONED,
             "WaitingForBootstrapData",
-            "waiting for the bootstrap provider to create the bootstrap data".to_owned(),
+            "waiting for the bootstrap provider to create the bootstrap data",
         );
+        // The Machine is watched.
+        return Some(wait(condition, None));
     }
     refused_login(infra).map(|condition| wait(condition, Some(MISSING)))
 }

@@ -62,6 +62,8 @@ pub enum Step {
     DeleteDuplicate(String),
     /// Record the progress of the task that creates the VM, in percent.
     RecordProgress(u32),
+    /// Record that the VM runs although its drive is empty, so that it needs its boot medium now.
+    RecordStartWithoutMedia,
     /// Move the VM into the folder with this URN.
     MoveToFolder(String),
     /// Expand a disk that the site created too small.

@@ -1,7 +1,10 @@
 //! Tests uploads whose response was lost, and boot media with outdated boot data.
 
 use super::*;
-use crate::controllers::machine::media::{self, MediaDeletion};
+use crate::controllers::machine::{
+    act::changed_record,
+    media::{self, MediaDeletion},
+};
 
 const UPLOAD_TIMEOUT: i64 = 180;
 
@@ -240,4 +243,15 @@ fn attached_late(seconds: i64, addresses: Option<&[&str]>) -> Fixture {
 )]
 fn restarts_guest_that_missed_its_medium(#[case] fixture: Fixture, #[case] expected: Step) {
     assert_eq!(fixture.plan().step, expected);
+}
+
+#[rstest]
+#[case::attachment_lost_too(None)]
+#[case::attachment_written(Some(ago(20)))]
+fn fills_empty_drive_when_the_record_of_the_start_is_lost(#[case] attached_at: Option<Timestamp>) {
+    let mut fixture = Fixture::created().vm(Running, "");
+    fixture.record.media.as_mut().unwrap().attached_at = attached_at;
+    let change = changed_record(&fixture.record, &fixture.plan().step, now());
+    fixture.record = change.unwrap().record;
+    assert_eq!(fixture.plan().step, Step::AttachMedia);
 }

@@ -760,6 +760,31 @@ fn delays_only_progress(#[case] before: &str, #[case] after: &str, #[case] expec
 }
 
 #[test]
+fn delays_the_steps_of_a_deletion_but_not_its_start_or_a_problem() {
+    let mut fixture = Fixture::running().deleting();
+    for (reason, is_delayed) in [
+        ("WaitingForStop", false),
+        ("Deleting", true),
+        ("ForcedStop", false),
+    ] {
+        let reported = [ConditionUpdate::new(
+            condition_types::STOP_PENDING,
+            false,
+            reason,
+            "",
+        )];
+        let paused = paused::condition(None, &fixture.machine.metadata);
+        let status = status::status(&fixture.machine, &fixture.record, paused, &reported, now());
+        assert_eq!(
+            status::is_progress(&fixture.machine, &status),
+            is_delayed,
+            "{reason}"
+        );
+        fixture.machine.status = Some(status);
+    }
+}
+
+#[test]
 fn rebuilds_status_from_record() {
     let mut fixture = Fixture::running();
     fixture.machine.status = None;

@@ -56,7 +56,11 @@ fn reports_refused_move() {
 #[rstest]
 #[case::unknown_drive(Fixture::created().vm(Stopped, ""), false, Step::AttachMedia)]
 #[case::stopped(Fixture::created().vm(Stopped, ""), true, Step::PowerOn)]
-#[case::started(Fixture::created().vm(Running, ""), true, Step::AttachMedia)]
+#[case::started(
+    Fixture::created().vm(Running, "").but(|fixture| fixture.record.started_at = Some(ago(1))),
+    true,
+    Step::AttachMedia
+)]
 #[case::attached(Fixture::created().vm(Running, "m.iso"), true, Step::SetProviderId)]
 fn attaches_medium_after_start_if_drive_requires_it(
     #[case] fixture: Fixture,
