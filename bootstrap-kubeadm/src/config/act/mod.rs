@@ -134,7 +134,8 @@ impl Actor {
                 report.set_waiting_for_control_plane(
                     "Waiting for Cluster control plane to be initialized",
                 );
-                Ok(Outcome::Requeue(WAIT_FOR_INIT))
+                // The Cluster is watched.
+                Ok(Outcome::AwaitChange)
             }
             Step::Init => self.init(facts, report).await,
             Step::Restore => self.restore(facts, report).await,
