@@ -1,5 +1,7 @@
 //! What happens around the operations, and how it is cured.
 
+use std::time::Duration;
+
 use manager::clock::Clock;
 use object_store::{ObjectStoreExt, path::Path};
 use serde_json::{Value, json};
@@ -156,7 +158,7 @@ impl Story<'_> {
                 .is_some_and(|rotation| rotation.running_stage().is_some());
         for Active { trouble, saved } in &*self.troubles.lock() {
             match trouble {
-                Trouble::SecretInGit if is_guarded => {
+                Trouble::SecretInGit if is_guarded && !self.is_secret_being_checked() => {
                     git.merge(SECRET, "c-proxy", json!({"data": saved}));
                 }
                 Trouble::WorkersInGit => {
@@ -165,6 +167,20 @@ impl Story<'_> {
                 _ => {}
             }
         }
+    }
+
+    /// Whether the provider may be between its check of the Secret and the creation of a Machine.
+    /// That Machine gets the Secret as it is too.
+    fn is_secret_being_checked(&self) -> bool {
+        let journal = &self.world.journal;
+        let since = journal
+            .clock()
+            .elapsed()
+            .saturating_sub(Duration::from_secs(1));
+        journal
+            .entries()
+            .iter()
+            .any(|entry| entry.at >= since && entry.action == "get secrets/c-proxy")
     }
 
     /// Takes the databases out of the store, or puts them back.
