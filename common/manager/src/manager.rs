@@ -1,7 +1,7 @@
 //! The [`Manager`]: holds the clients, caches, controllers and webhooks of a provider until they
 //! are started.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use cluster_api::v1beta2::Cluster;
 use futures::future::BoxFuture;
@@ -495,6 +495,23 @@ impl ControllerBuilder {
         informer.subscribe(move |change: &Change<K>| {
             for key in keys(change.old.as_deref(), change.new.as_deref()) {
                 enqueuer.add(key, priority(change));
+            }
+        });
+        self
+    }
+
+    /// Like [`Self::watches`], for changes that are not urgent. They share the next reconcile,
+    /// which begins after `delay` at the latest.
+    pub fn watches_within<K: CacheableResource>(
+        self,
+        delay: Duration,
+        informer: &Informer<K>,
+        keys: impl Fn(Option<&K>, Option<&K>) -> Vec<ObjectKey> + Send + Sync + 'static,
+    ) -> Self {
+        let enqueuer = self.enqueuer.clone();
+        informer.subscribe(move |change: &Change<K>| {
+            for key in keys(change.old.as_deref(), change.new.as_deref()) {
+                enqueuer.add_after(key, delay, priority(change));
             }
         });
         self

@@ -116,6 +116,13 @@ impl Enqueuer {
         self.add(key, Priority::Changed);
     }
 
+    /// Enqueues a key after a delay, unless a reconcile of it begins earlier.
+    pub(crate) fn add_after(&self, key: ObjectKey, delay: Duration, priority: Priority) {
+        let at = self.clock.monotonic() + delay;
+        self.queue.lock().add_at(key, at, priority);
+        self.notify.notify_one();
+    }
+
     pub(crate) fn add(&self, key: ObjectKey, priority: Priority) {
         self.adds.inc();
         self.queue

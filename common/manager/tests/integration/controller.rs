@@ -161,7 +161,12 @@ async fn start(
         writer: manager.writer(),
     };
     let objects = manager.informer(Informer::<ConfigMap>::default());
-    manager.controller("test", &objects, recorder.clone(), 1);
+    manager
+        .controller("test", &objects, recorder.clone(), 1)
+        .watches_within(Duration::from_secs(5), &objects, |_, new| {
+            let key = new.map(ObjectKey::of).filter(|key| key.name == "detail");
+            key.iter().map(|key| key.with_name("owner")).collect()
+        });
     let running = manager.start().await.unwrap();
     Process {
         running,
@@ -209,6 +214,19 @@ async fn reconciles_new_objects_before_initial_list() {
     watch.event("ADDED", &object("new", 4));
     after(10.0).await;
     assert_eq!(process.reconciles(), ["a", "new", "b", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_that_are_not_urgent_share_a_later_reconcile() {
+    let mut process = process(&[], &[]).await;
+    let watch = process.stub.next().await.list(&[], 1);
+    for version in [2, 3] {
+        watch.event("MODIFIED", &object("detail", version));
+        after(2.0).await;
+    }
+    assert_eq!(process.reconciles(), ["detail", "detail"]);
+    after(10.0).await;
+    assert_eq!(process.reconciles(), ["detail", "detail", "owner"]);
 }
 
 #[tokio::test(start_paused = true)]
