@@ -55,7 +55,7 @@ use crate::{
     api::{names::FINALIZER, v1beta2::KubeadmControlPlane},
     external_objects::{ExternalObjects, machine_pools},
     replacement::Replacer,
-    workload::{MachineConnector, WorkloadWatcher},
+    workload::{MachineConnector, OpenEtcd, WorkloadWatcher},
 };
 
 /// Settings from command line flags.
@@ -84,6 +84,8 @@ struct ControlPlaneReconciler {
     workload: WorkloadClusters,
     machine_connector: Arc<dyn MachineConnector>,
     watcher: WorkloadWatcher,
+    /// Connections to the etcd of control planes whose Machines are changing.
+    open_etcd: Mutex<HashMap<ObjectKey, OpenEtcd>>,
     clock: Arc<dyn Clock>,
     random: Arc<dyn Random>,
     events: EventRecorder,
@@ -108,6 +110,8 @@ struct RetainedState {
     first_attempt: Option<Timestamp>,
     /// Time of the last successful read of the workload cluster.
     last_success: Option<Timestamp>,
+    /// When this process last removed the etcd member of a Machine.
+    member_removed_at: Option<Duration>,
     /// The last check that has found the add-ons up to date.
     add_ons: Option<AddOnsCheck>,
     /// Whether this process has added the finalizer, so that no other one has created a Machine.
@@ -139,7 +143,13 @@ impl ControlPlaneReconciler {
             self.secrets.forget(&cluster);
         }
         self.rechecks.forget(key);
+        self.disconnect(key);
+    }
+
+    /// Closes the connections that outlast a reconcile.
+    fn disconnect(&self, key: &ObjectKey) {
         self.watcher.stop(key);
+        self.open_etcd.lock().remove(key);
     }
 
     /// Reconciles a control plane that is not paused.
@@ -341,7 +351,7 @@ impl Reconciler for ControlPlaneReconciler {
         }
         let pause = paused::condition(Some(&cluster), &control_plane.metadata);
         if paused::is_paused(Some(&cluster), &control_plane.metadata) {
-            self.watcher.stop(key);
+            self.disconnect(key);
             self.rechecks.forget(key);
             self.write_paused(&control_plane, pause).await?;
             return Ok(Outcome::AwaitChange);

@@ -8,10 +8,11 @@ use manager::{ObjectKey, Outcome};
 
 use super::{
     ControlPlaneReconciler,
-    facts::Facts,
+    facts::{Facts, MachineFact},
     observe::{ManagementState, WorkloadInspection, may_be_initialized},
     status::report::ReconcileReport,
 };
+use crate::api::names::machine::ETCD_MEMBER;
 
 /// Delay of the next reconcile after a step whose result triggers no watch event.
 pub(super) const REQUEUE_AFTER_STEP: Duration = Duration::from_secs(1);
@@ -24,6 +25,9 @@ const POLL_STARTING_MACHINE: Duration = Duration::from_secs(3);
 const POLL_INITIALIZATION: Duration = Duration::from_millis(500);
 /// Requeue interval for Machines that take longer.
 const POLL: Duration = Duration::from_secs(20);
+/// Requeue interval until the first Machine has its infrastructure. It is long, because Machines
+/// are watched.
+const POLL_INFRASTRUCTURE: Duration = Duration::from_secs(120);
 /// Age up to which a Machine is young.
 const STARTUP_AGE: SignedDuration = SignedDuration::from_mins(10);
 /// Age up to which a Node counts as just registered.
@@ -46,19 +50,21 @@ impl ControlPlaneReconciler {
             .health
             .iter()
             .all(|update| update.status == Status::True);
+        let waits_for_first_vm = !inspection.initialized
+            && !observed.machines.is_empty()
+            && !may_be_initialized(&observed.machines);
         let delay = if inspection.workload.is_err() && inspection.initialized {
             Some(self.unreachable_retry_delay(key, observed.now))
         } else if report.initialized && healthy && !report.facts.machines.is_empty() {
             None
-        } else if !observed
-            .machines
-            .iter()
-            .any(|machine| may_be_starting(machine, observed.now))
+        } else if waits_for_first_vm {
+            Some(POLL_INFRASTRUCTURE)
+        } else if !report.is_unreadable && waits_only_for_machines(&report.facts)
+            || !observed
+                .machines
+                .iter()
+                .any(|machine| may_be_starting(machine, observed.now))
         {
-            Some(POLL)
-        } else if !inspection.initialized && !may_be_initialized(&observed.machines) {
-            // The next progress is a Machine with provisioned infrastructure, and Machines are
-            // watched.
             Some(POLL)
         } else if !inspection.initialized || has_new_node(&report.facts) {
             Some(POLL_INITIALIZATION)
@@ -98,4 +104,38 @@ fn has_new_node(facts: &Facts) -> bool {
     nodes
         .iter()
         .any(|node| facts.now.duration_since(node.created) < NEW_NODE_AGE)
+}
+
+/// Whether all Machines are healthy, except some that have no VM yet or are being deleted. Their
+/// progress triggers watch events.
+fn waits_only_for_machines(facts: &Facts) -> bool {
+    let is_awaited =
+        |machine: &MachineFact| machine.deleting.is_some() || machine.provider_id.is_empty();
+    let is_healthy = |machine: &MachineFact| {
+        machine.has_healthy_pods(facts.managed_etcd())
+            && (!facts.managed_etcd() || machine.is_true(ETCD_MEMBER))
+    };
+    facts.machines.iter().any(is_awaited)
+        && facts
+            .machines
+            .iter()
+            .all(|machine| is_awaited(machine) || is_healthy(machine))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::decide::tests::settled, *};
+
+    #[test]
+    fn polls_while_a_remaining_machine_is_unhealthy() {
+        let mut facts = settled(3);
+        assert!(!waits_only_for_machines(&facts));
+        facts.machines[0].deleting = Some(facts.now);
+        facts.machines[0].conditions.clear();
+        assert!(waits_only_for_machines(&facts));
+        facts.machines[1]
+            .conditions
+            .retain(|condition| condition.type_ != ETCD_MEMBER);
+        assert!(!waits_only_for_machines(&facts));
+    }
 }

@@ -1,12 +1,12 @@
 //! Registers the controller, and maps watch events of other objects to the control plane that they
 //! affect.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
     labels::{CLUSTER_NAME, CONTROL_PLANE},
     owner,
-    v1beta2::{Cluster, GROUP, Machine},
+    v1beta2::{Cluster, GROUP, Machine, MachineStatus},
 };
 use kube::ResourceExt;
 use kubeadm::api::v1beta2::KubeadmConfig;
@@ -21,10 +21,24 @@ use super::{
     status::delay::MAX_DELAY,
 };
 use crate::{
+    api::names::machine,
     external_objects::ExternalObjects,
     replacement::Replacer,
     workload::{MachineConnector, PodConnector, WorkloadWatcher},
 };
+
+/// Time within which a change of a Machine is reconciled if no step of a rollout waits for it. Each
+/// reconcile reads the workload cluster and connects to its etcd.
+const DETAILS_DELAY: Duration = Duration::from_secs(5);
+
+/// Conditions of a Machine whose changes are such details. Fields and the condition `Ready` show
+/// what matters of the first two.
+const DETAIL_CONDITIONS: [&str; 4] = [
+    "BootstrapConfigReady",
+    "InfrastructureReady",
+    machine::NODE,
+    machine::UP_TO_DATE,
+];
 
 /// Registers the controller with a manager and returns its caches.
 pub(crate) fn register(
@@ -66,6 +80,7 @@ pub(crate) fn register(
         events: manager.events(),
         metrics: manager.metrics(),
         grace_period: settings.grace_period,
+        open_etcd: Mutex::default(),
         retained: Mutex::default(),
     };
     let Caches {
@@ -81,6 +96,7 @@ pub(crate) fn register(
     let of_rotation = clusters.clone();
     let all = caches.clone();
     let of_machine = caches.clone();
+    let of_details = caches.clone();
     let enqueuer = manager
         .controller(
             "kubeadmcontrolplane",
@@ -90,7 +106,12 @@ pub(crate) fn register(
         )
         .watches(&clusters, map_cluster)
         .watches(&machines, move |old, new| {
-            map_machine(&of_machine, old, new)
+            let mut keys = map_machine(&of_machine, old, new);
+            keys.retain(|_| old.map(without_details) != new.map(without_details));
+            keys
+        })
+        .watches_within(DETAILS_DELAY, &machines, move |old, new| {
+            map_machine(&of_details, old, new)
         })
         .watches(&configs, move |old, new| map_config(&caches, old, new))
         .watches(&restores, move |old, new| {
@@ -188,6 +209,31 @@ fn map_machine(caches: &Caches, old: Option<&Machine>, new: Option<&Machine>) ->
         .collect()
 }
 
+/// Returns a Machine without the fields that appear at most in messages, and without the conditions
+/// that each reconcile computes itself.
+fn without_details(machine: &Machine) -> Machine {
+    let mut status = MachineStatus {
+        phase: None,
+        deletion: None,
+        ..machine.status.clone().unwrap_or_default()
+    };
+    status.conditions.retain(|condition| {
+        !DETAIL_CONDITIONS.contains(&condition.type_.as_str())
+            && !machine::HEALTH.contains(&condition.type_.as_str())
+    });
+    for condition in &mut status.conditions {
+        condition.message.clear();
+        condition.observed_generation = None;
+    }
+    let mut metadata = machine.metadata.clone();
+    metadata.resource_version = None;
+    Machine {
+        metadata,
+        spec: machine.spec.clone(),
+        status: Some(status),
+    }
+}
+
 fn concerns_control_plane(old: Option<&Machine>, new: Option<&Machine>) -> bool {
     let is_controlled = |machine: &Machine| {
         owner::controller_of(&machine.metadata)
@@ -254,6 +300,7 @@ fn machine_of_new_config(
 
 #[cfg(test)]
 mod tests {
+    use rstest::rstest;
     use serde_json::{Value, json};
 
     use super::*;
@@ -333,6 +380,29 @@ mod tests {
             []
         );
         assert_eq!(map_cluster(Some(&before), None), []);
+    }
+
+    #[rstest]
+    #[case::message("Deleting", "message", true)]
+    #[case::stage_of_deletion("Deleting", "reason", false)]
+    #[case::readiness("Ready", "status", false)]
+    #[case::remediation(machine::OWNER_REMEDIATED, "status", false)]
+    #[case::own_write(machine::ETCD_MEMBER, "status", true)]
+    fn recognizes_details_of_a_machine(
+        #[case] type_: &str,
+        #[case] field: &str,
+        #[case] is_detail: bool,
+    ) {
+        let with = |value: &str| {
+            let mut condition =
+                json!({"type": type_, "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            condition[field] = json!(value);
+            let mut machine = Machine::new("m", cluster_api::v1beta2::MachineSpec::default());
+            machine.metadata.resource_version = Some(value.to_owned());
+            machine.status = serde_json::from_value(json!({"conditions": [condition]})).unwrap();
+            without_details(&machine)
+        };
+        assert_eq!(with("True") == with("False"), is_detail);
     }
 
     #[test]

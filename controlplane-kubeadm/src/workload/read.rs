@@ -8,7 +8,9 @@ use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
 use kube::{Api, ResourceExt, api::ListParams};
 use manager::workload::WorkloadClient;
 
-use super::{Error, EtcdState, KUBE_SYSTEM, NODE_ROLE, NodeIdentity, PodConnector, WorkloadState};
+use super::{
+    Error, EtcdState, KUBE_SYSTEM, NODE_ROLE, NodeIdentity, OpenEtcd, PodConnector, WorkloadState,
+};
 use etcd::{ConnectOptions, EtcdClusterView, EtcdMember, Minor};
 
 /// Name of the `ConfigMap` with kubeadm's configuration.
@@ -45,13 +47,15 @@ pub(super) async fn with_timeout<T>(
 /// Reads everything that conditions and decisions depend on. `machines` are the Machines in the
 /// order in which their etcd members are tried. An error means that the API server is unreachable;
 /// requests that it refuses become part of the result. Before an upgrade of etcd to `upgrade`, the
-/// version of every member is read.
+/// version of every member is read. `open` is tried first, and is then the connection through which
+/// etcd has answered.
 pub async fn read(
     client: &WorkloadClient,
     pods: &dyn PodConnector,
     machines: &[NodeIdentity],
     access: &EtcdAccess,
     upgrade: Option<Minor>,
+    open: &mut Option<OpenEtcd>,
 ) -> Result<WorkloadState, Error> {
     let (nodes, pods_read) = tokio::join!(
         with_timeout(read_nodes(client, machines)),
@@ -70,7 +74,7 @@ pub async fn read(
                 .iter()
                 .filter_map(|machine| workload.node_of(machine))
                 .collect();
-            let mut etcd = read_etcd(client, pods, &nodes, options).await;
+            let mut etcd = read_etcd(client, pods, &nodes, options, open).await;
             if let EtcdState::Known(view) = &mut etcd
                 && upgrade.is_some_and(|target| !view.runs(target))
             {
@@ -157,12 +161,21 @@ async fn read_etcd(
     pods: &dyn PodConnector,
     nodes: &[String],
     options: &ConnectOptions,
+    open: &mut Option<OpenEtcd>,
 ) -> EtcdState {
+    if let Some(open) = open
+        && let Some(view) = open.view(nodes).await
+    {
+        return EtcdState::Known(view);
+    }
+    *open = None;
     let mut failure = "no Machine has a Node yet".to_owned();
     for node in nodes {
         let read = async {
             let mut etcd = pods.connect_etcd(client, node, options).await?;
-            Ok::<_, Error>(etcd.view().await?)
+            let view = etcd.view().await?;
+            *open = Some(OpenEtcd::new(node, etcd));
+            Ok::<_, Error>(view)
         };
         match read.await {
             Ok(view) => return EtcdState::Known(view),

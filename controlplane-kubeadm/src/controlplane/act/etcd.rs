@@ -40,6 +40,7 @@ impl ControlPlaneReconciler {
             &observed.node_identities(),
             &inspection.access,
             None,
+            &mut None,
         )
         .await;
         let facts = Facts {

@@ -385,10 +385,7 @@ impl ControlPlaneReconciler {
                     )
                     .await?
                 {
-                    // The connection may end at the API server that has just lost its etcd member,
-                    // where requests hang.
-                    self.watcher.stop(key);
-                    self.workload.forget(&ObjectKey::of(&*observed.cluster));
+                    self.expect_outage(key, observed);
                 }
                 if let Some(machine) = observed.machine(machine) {
                     self.actor.remove_pre_terminate_hook(machine).await?;
@@ -446,6 +443,15 @@ impl ControlPlaneReconciler {
             }
         }
         Ok(Outcome::Requeue(REQUEUE_AFTER_STEP))
+    }
+
+    /// Drops the connection to the workload cluster. It may end at the API server that has just
+    /// lost its etcd member, where requests hang.
+    fn expect_outage(&self, key: &ObjectKey, observed: &ManagementState) {
+        self.disconnect(key);
+        self.workload.forget(&ObjectKey::of(&*observed.cluster));
+        let mut retained = self.retained.lock();
+        retained.entry(key.clone()).or_default().member_removed_at = Some(self.clock.monotonic());
     }
 
     /// Confirms that the cache has all Machines, unless this process knows that already. Returns

@@ -16,7 +16,7 @@ use manager::{ObjectKey, ReconcileError, fault};
 use serde_json::json;
 
 use super::{
-    super::{ControlPlaneReconciler, observe::ManagementState},
+    super::{ControlPlaneReconciler, decide::Step, observe::ManagementState},
     Actor,
 };
 use crate::{
@@ -91,6 +91,12 @@ impl ControlPlaneReconciler {
         report: &ReconcileReport,
         succeeded: bool,
     ) -> Result<Option<Duration>, ReconcileError> {
+        let key = ObjectKey::of(&*observed.control_plane);
+        if report.is_unreadable
+            && let Some(delay) = self.expected_outage(&key)
+        {
+            return Ok(Some(delay));
+        }
         let mut changes = Vec::new();
         let mut outcome = Ok(());
         for fact in &report.facts.machines {
@@ -121,16 +127,23 @@ impl ControlPlaneReconciler {
         }
         let status = report::build_status(observed, report, succeeded);
         let is_starting = succeeded && !observed.certificates_in_use && observed.template.is_ok();
+        // The status does not show this step yet. The reconcile that follows at once writes a newer
+        // one.
+        let is_outdated = succeeded
+            && observed.control_plane.is_initialized()
+            && matches!(
+                report.next,
+                Some(Ok(Step::Create { init: false, .. } | Step::Delete { .. }))
+            );
         let change =
-            delay::status_change(observed.control_plane.status.as_ref(), &status, is_starting);
+            delay::status_change(observed.control_plane.status.as_ref(), &status, is_starting)
+                .map(|change| if is_outdated { Change::Detail } else { change });
         let has_details = changes
             .iter()
             .map(|(_, change, _)| *change)
             .chain(change)
             .any(|change| change == Change::Detail);
-        let delay = self
-            .status_delay
-            .remaining(&ObjectKey::of(&*observed.control_plane), has_details);
+        let delay = self.status_delay.remaining(&key, has_details);
         let is_due = |change| change == Change::Significant || delay.is_none();
         for (machine, _, desired) in changes.iter().filter(|(_, change, _)| is_due(*change)) {
             // A conflict on one Machine must not keep the others, or the status, from being
@@ -146,6 +159,15 @@ impl ControlPlaneReconciler {
             outcome = outcome.and(fault::around("write-status", write).await);
         }
         outcome.map(|()| delay)
+    }
+
+    /// Returns for how much longer a failed read shows nothing about the health of a cluster. After
+    /// the removal of an etcd member, its API server fails requests until the load balancer drops
+    /// it.
+    fn expected_outage(&self, key: &ObjectKey) -> Option<Duration> {
+        let removed_at = self.retained.lock().get(key)?.member_removed_at?;
+        let left = (removed_at + delay::MAX_DELAY).saturating_sub(self.clock.monotonic());
+        (!left.is_zero()).then_some(left)
     }
 }
 

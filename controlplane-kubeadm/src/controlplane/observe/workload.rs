@@ -163,14 +163,19 @@ impl ControlPlaneReconciler {
         let upgrade = etcd_target(&observed.desired)
             .minor
             .filter(|_| observed.rollout_reasons.values().any(is_outdated));
+        let mut open = self.open_etcd.lock().remove(key);
         let read = workload::read(
             client,
             &*self.actor.pods,
             &observed.node_identities(),
             access,
             upgrade,
+            &mut open,
         )
         .await;
+        if let Some(open) = open.filter(|_| read.is_ok() && is_changing(observed)) {
+            self.open_etcd.lock().insert(key.clone(), open);
+        }
         read.map_err(|error| {
             self.workload
                 .report_unreachable(&ObjectKey::of(&*observed.cluster), &error.to_string());
@@ -229,6 +234,19 @@ impl ControlPlaneReconciler {
             &not_inspected,
         )
     }
+}
+
+/// Whether Machines join or leave a cluster, so that its next reconcile follows soon.
+fn is_changing(observed: &ManagementState) -> bool {
+    let joins_or_leaves =
+        |machine: &Arc<Machine>| machine.is_deleting() || machine.node_name().is_none();
+    let has_outdated = observed
+        .rollout_reasons
+        .values()
+        .any(|reasons| !reasons.is_empty());
+    observed.machines.len() > 1
+        && observed.restores.is_empty()
+        && (has_outdated || observed.machines.iter().any(joins_or_leaves))
 }
 
 /// Whether the first `kubeadm init` may have completed, which takes a Machine with provisioned

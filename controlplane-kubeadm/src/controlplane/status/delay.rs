@@ -3,9 +3,13 @@
 
 use std::time::Duration;
 
+use cluster_api::conditions::{is_true, types::DELETING};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use crate::api::{names::condition, v1beta2::KubeadmControlPlaneStatus};
+use crate::api::{
+    names::{condition, machine},
+    v1beta2::KubeadmControlPlaneStatus,
+};
 
 /// Maximum delay of a detail.
 pub const MAX_DELAY: Duration = Duration::from_secs(20);
@@ -46,13 +50,19 @@ pub fn status_change(
     let Some(shown) = shown else {
         return Some(Change::of(!is_starting));
     };
+    let mut details = DERIVED_CONDITIONS.to_vec();
+    // While a Machine joins or leaves, these change with each of its steps. The counts already show
+    // that the control plane is incomplete.
+    if desired.ready_replicas < desired.replicas {
+        details.extend([condition::ETCD, condition::COMPONENTS]);
+    }
     let summary = |status: &KubeadmControlPlaneStatus| {
         let others = KubeadmControlPlaneStatus {
             conditions: Vec::new(),
             deprecated: None,
             ..status.clone()
         };
-        (states(&status.conditions, &DERIVED_CONDITIONS), others)
+        (states(&status.conditions, &details), others)
     };
     (shown != desired).then(|| Change::of(summary(shown) != summary(desired)))
 }
@@ -77,7 +87,13 @@ pub fn condition_change(
             .map(without_generation)
             .eq(desired.iter().map(without_generation))
     };
-    has_changed.then(|| Change::of(states(shown, &[]) != states(desired, &[])))
+    // Core already reports that a deleted Machine is not ready.
+    let mut details = Vec::new();
+    if is_true(shown, DELETING) {
+        details.extend(machine::HEALTH);
+        details.push(machine::NODE);
+    }
+    has_changed.then(|| Change::of(states(shown, &details) != states(desired, &details)))
 }
 
 fn states(conditions: &[Condition], without: &[&str]) -> Vec<(String, String)> {
@@ -132,6 +148,20 @@ mod tests {
         );
     }
 
+    #[test]
+    fn delays_the_health_of_a_deleted_machine_but_not_its_remediation() {
+        for (type_, expected) in [
+            (machine::API_SERVER, Change::Detail),
+            (machine::OWNER_REMEDIATED, Change::Significant),
+        ] {
+            let deleted = |status| conditions(&[(DELETING, true, ""), (type_, status, "")]);
+            assert_eq!(
+                condition_change(&deleted(true), &deleted(false), true),
+                Some(expected)
+            );
+        }
+    }
+
     fn status(available: bool, ready: bool, message: &str) -> KubeadmControlPlaneStatus {
         KubeadmControlPlaneStatus {
             replicas: Some(1),
@@ -163,6 +193,22 @@ mod tests {
             }),
             Some(Change::Significant)
         );
+    }
+
+    #[test]
+    fn delays_the_health_of_etcd_only_while_a_machine_is_not_ready() {
+        for (ready, expected) in [(2, Change::Detail), (3, Change::Significant)] {
+            let status = |healthy| KubeadmControlPlaneStatus {
+                replicas: Some(3),
+                ready_replicas: Some(ready),
+                conditions: conditions(&[(condition::ETCD, healthy, "")]),
+                ..KubeadmControlPlaneStatus::default()
+            };
+            assert_eq!(
+                status_change(Some(&status(true)), &status(false), false),
+                Some(expected)
+            );
+        }
     }
 
     #[test]

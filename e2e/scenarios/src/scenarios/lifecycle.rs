@@ -1,11 +1,14 @@
 //! Clusters are created, used, scaled and deleted.
 
-use anyhow::Result;
-use environment::{Environment, cluster::Shape, network::Guests, steps};
+use anyhow::{Result, ensure};
+use environment::{Environment, cluster::Shape, network::Guests, steps, versions};
 use xtask::progress::Progress;
 
-use super::{crashes, doctor, idle, placement, recovery, scenario::ScenarioContext, workload};
-use crate::{conformance, invariants};
+use super::{
+    clusterctl, crashes, doctor, idle, placement, recovery, scenario::ScenarioContext, user::User,
+    workload,
+};
+use crate::{conformance, fleet::Role, invariants};
 
 /// Creates clusters at the same time, checks the placement of their VMs, uses and deletes them.
 pub async fn run(
@@ -27,6 +30,31 @@ pub async fn run(
         steps::delete(environment, shape, progress).await?;
     }
     Ok(())
+}
+
+/// With the published manifests, an API server is still behind the load balancer when it loses its
+/// etcd member. Its errors must not count as an outage of the control plane.
+pub async fn stays_available(
+    environment: &mut Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    steps::create(environment, shape, progress).await?;
+    let user = User::new(environment, shape, progress)?;
+    let path = r#"{.status.conditions[?(@.type=="Available")].lastTransitionTime}"#;
+    let since = format!(
+        "kubectl get kcp {}-kcp --output 'jsonpath={path}'",
+        shape.name
+    );
+    let before = user.run(environment, &since).await?;
+    let version = versions::patch_after(&shape.version)?;
+    clusterctl::upgrade(environment, shape, Role::ControlPlane, &version, progress).await?;
+    let after = user.run(environment, &since).await?;
+    ensure!(
+        !before.is_empty() && after == before,
+        "the condition Available changed at {after}"
+    );
+    steps::delete(environment, shape, progress).await
 }
 
 /// Uses a cluster, and compares it with the conformance record. One of real nodes is then repaired

@@ -733,6 +733,21 @@ pub const SCENARIOS: &[Scenario] = &[
         function: all_clusters!(teams::run),
     },
     Scenario {
+        name: "a control plane of three stays available in its upgrade",
+        clusters: &[Cluster {
+            index: 59,
+            control_plane: 3,
+            workers: 0,
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::InTurn,
+            needs: &[],
+        }],
+        function: one_cluster!(lifecycle::stays_available),
+    },
+    Scenario {
         name: "a lost quorum is named",
         clusters: &[Cluster {
             index: 28,
