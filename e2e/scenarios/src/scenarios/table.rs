@@ -863,7 +863,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Memory,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: one_cluster!(outages::name_faults),
@@ -878,7 +878,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Memory,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[Need::Backup],
         }],
         function: one_cluster!(recovery::rehearse),
