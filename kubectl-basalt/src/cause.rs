@@ -4,12 +4,14 @@
 //! plane, workers; and for a machine: boot data, VM, Node. The first condition that is not as
 //! desired is the cause; what depends on it is listed as a consequence.
 
+mod conditions;
+mod control_plane;
 mod site;
 mod version;
 
 use std::collections::BTreeSet;
 
-use cluster_api::{conditions::types::REMOTE_CONNECTION_PROBE, labels::SKIP_REMEDIATION};
+use cluster_api::conditions::types::REMOTE_CONNECTION_PROBE;
 use jiff::{SignedDuration, Timestamp};
 use kube::{ResourceExt, core::DynamicObject};
 use serde::Serialize;
@@ -17,115 +19,9 @@ use serde::Serialize;
 pub use self::site::SitePart;
 use crate::{
     cluster::{ClusterView, Group, MachineView, last_change, pool_name},
-    object::{
-        Condition, ObjectReference, condition, conditions, created, deleted, is_true, kind, number,
-    },
-    registry::{Actor, Meaning, Registry},
+    object::{Condition, ObjectReference, condition, deleted, is_true, number},
+    registry::{Actor, Registry},
 };
-
-/// The conditions of a kind that can be causes.
-struct Order {
-    kind: &'static str,
-    conditions: &'static [&'static str],
-}
-
-/// Conditions in the order of their prerequisites. Conditions that summarize others are left out.
-const ORDER: &[Order] = &[
-    Order {
-        kind: "DCSCluster",
-        conditions: &[
-            "Paused",
-            "CredentialsValid",
-            "FailureDomainsReady",
-            "ControlPlaneHAReady",
-            "WorkerAntiAffinityReady",
-        ],
-    },
-    Order {
-        kind: "KubeadmConfig",
-        conditions: &["Paused", "CertificatesAvailable", "DataSecretAvailable"],
-    },
-    Order {
-        kind: "DCSMachine",
-        conditions: &[
-            "Paused",
-            "VMOwned",
-            "IPSlotClaimed",
-            "BootstrapISOReady",
-            "VMProvisioned",
-            "PersistentDisksReady",
-            "VMStopPending",
-            "GuestBooted",
-            "NetworkUpToDate",
-        ],
-    },
-    Order {
-        kind: "Machine",
-        conditions: &[
-            "Paused",
-            "BootstrapConfigReady",
-            "InfrastructureReady",
-            "OwnerRemediated",
-            "NodeReady",
-            "NodeHealthy",
-            "HealthCheckSucceeded",
-            "EtcdPodHealthy",
-            "EtcdMemberHealthy",
-            "APIServerPodHealthy",
-            "ControllerManagerPodHealthy",
-            "SchedulerPodHealthy",
-            "Updating",
-            "UpToDate",
-        ],
-    },
-    Order {
-        kind: "KubeadmControlPlane",
-        conditions: &[
-            "Paused",
-            "CertificatesAvailable",
-            "Deleting",
-            "EtcdClusterHealthy",
-            "ControlPlaneComponentsHealthy",
-            "RollingOut",
-            "ScalingUp",
-            "ScalingDown",
-        ],
-    },
-    Order {
-        kind: "MachineSet",
-        conditions: &["Paused", "ScalingUp", "Deleting", "ScalingDown"],
-    },
-    Order {
-        kind: "MachineDeployment",
-        conditions: &[
-            "Paused",
-            "ScalingUp",
-            "Deleting",
-            "RollingOut",
-            "ScalingDown",
-        ],
-    },
-    Order {
-        kind: "Cluster",
-        conditions: &[
-            "InfrastructureReady",
-            "ControlPlaneAvailable",
-            "TopologyReconciled",
-            "Deleting",
-        ],
-    },
-];
-
-/// Conditions that are `True` while something is in progress.
-const IN_PROGRESS: &[&str] = &[
-    "Paused",
-    "Deleting",
-    "Updating",
-    "RollingOut",
-    "ScalingUp",
-    "ScalingDown",
-    "Remediating",
-];
 
 /// Conditions of a `DCSCluster` that concern the placement of VMs. No machine waits for them.
 const PLACEMENT: &[&str] = &[
@@ -134,14 +30,6 @@ const PLACEMENT: &[&str] = &[
     "WorkerAntiAffinityReady",
 ];
 
-/// Annotation with what the provider has done for a `DCSMachine`, and has found at the site.
-const MACHINE_RECORD: &str = "infrastructure.cluster.x-k8s.io/dcs-record";
-
-/// State of a VM that the site has not found, before the provider believes or doubts that.
-const MISSING: &str = "is missing at the site";
-
-/// Time within which a provider reports the first condition of a new object.
-const FIRST_REPORT: SignedDuration = SignedDuration::from_mins(2);
 /// Time after which a state is reported that no other object explains.
 const UNEXPLAINED: SignedDuration = SignedDuration::from_mins(5);
 
@@ -396,16 +284,6 @@ impl Explainer<'_> {
         self.finding(view.object, &condition, last_change(view.object))
     }
 
-    /// Reports a running rotation of credentials. Each change of a Machine counts as its progress.
-    fn rotation(&self, view: &ClusterView<'_>) -> Option<Finding> {
-        let group = view.groups.iter().find(|group| group.is_control_plane)?;
-        let control_plane = group.owner?;
-        let rotating = condition(control_plane, "Rotating")?;
-        let changes = view.groups.iter().filter_map(Group::last_change);
-        let changed = changes.chain(rotating.since).max();
-        Some(self.finding(control_plane, &rotating, changed))
-    }
-
     /// Reports a failed connection and health checks at their limit, for a cluster in which no
     /// cause was found.
     fn symptoms(&self, view: &ClusterView<'_>) -> Vec<Finding> {
@@ -430,137 +308,6 @@ impl Explainer<'_> {
         remaining
             .map(|(object, condition)| self.finding(object, &condition, last_change(object)))
             .collect()
-    }
-
-    /// Returns the causes that stop a control plane, each once, whatever else it and its Machines
-    /// report.
-    fn control_plane_causes(&self, group: &Group<'_>) -> Vec<Finding> {
-        // The conditions of a paused control plane may be outdated.
-        let Some(owner) = group.owner.filter(|owner| !is_true(owner, "Paused")) else {
-            return Vec::new();
-        };
-        let rotating =
-            condition(owner, "Rotating").map(|rotating| self.finding(owner, &rotating, None));
-        let of_machines = group.machines.iter().flat_map(|machine| {
-            let findings = self.check(machine.object, None).into_iter();
-            findings.map(|finding| Finding {
-                machines: [machine.object.name_any()].into(),
-                ..finding
-            })
-        });
-        let all = rotating
-            .into_iter()
-            .chain(self.check(owner, None))
-            .chain(of_machines);
-        let mut causes: Vec<Finding> = Vec::new();
-        for finding in all.filter(|finding| finding.rank == Rank::ControlPlane) {
-            match causes.iter_mut().find(|known| known.cause == finding.cause) {
-                Some(known) => known.machines.extend(finding.machines),
-                None => causes.push(finding),
-            }
-        }
-        causes
-    }
-
-    /// Reports a restore that runs, and what holds up its new Machine. All else is expected to fail
-    /// until it ends.
-    fn restore(&self, view: &ClusterView<'_>) -> Option<Vec<Finding>> {
-        let group = view.groups.iter().find(|group| group.is_control_plane)?;
-        let restoring = self.finding(
-            group.owner?,
-            &condition(group.owner?, "Restoring")?,
-            group.last_change(),
-        );
-        let is_new = |machine: &&MachineView<'_>| {
-            machine.object.annotations().contains_key(SKIP_REMEDIATION)
-        };
-        let new = group
-            .machines
-            .iter()
-            .filter(is_new)
-            .filter_map(|machine| self.machine(machine));
-        let causes = self.control_plane_causes(group).into_iter();
-        let certificates = causes.filter(|cause| cause.condition == "CertificatesAvailable");
-        Some(
-            new.filter(|finding| finding.state == State::Blocked)
-                .chain([restoring])
-                .chain(certificates)
-                .collect(),
-        )
-    }
-
-    /// Reports a cluster that does not answer because half of its etcd members or more have no
-    /// running VM. The cure for a single such machine, its deletion, would wait for the quorum.
-    fn lost_quorum(&self, view: &ClusterView<'_>) -> Option<Finding> {
-        // The second reports a failure most of a minute before the first.
-        let mut probes = [REMOTE_CONNECTION_PROBE, "ControlPlaneAvailable"]
-            .into_iter()
-            .filter_map(|type_| condition(view.object, type_));
-        let probe = probes.find(|probe| probe.status != "True")?;
-        let group = view.groups.iter().find(|group| group.is_control_plane)?;
-        if group
-            .owner?
-            .data
-            .pointer("/spec/kubeadmConfigSpec/clusterConfiguration/etcd/external")
-            .is_some()
-        {
-            return None;
-        }
-        let has_node =
-            |machine: &&MachineView<'_>| machine.object.data.pointer("/status/nodeRef").is_some();
-        // A VM is deleted only after its member was removed.
-        let has_member =
-            |machine: &&MachineView<'_>| machine.infrastructure.and_then(deleted).is_none();
-        let members: Vec<_> = group
-            .machines
-            .iter()
-            .filter(has_node)
-            .filter(has_member)
-            .collect();
-        let loss = |machine: &&MachineView<'_>| {
-            let infrastructure = machine.infrastructure?;
-            let state = match condition(infrastructure, "VMProvisioned")?.reason {
-                "VMNotFound" => "is deleted",
-                "VMNotRunning" => "does not run",
-                // The provider waits half a minute before it reports that, because a site that
-                // starts may not list a VM.
-                _ => recorded_time(infrastructure, MACHINE_RECORD, "/missing_since")
-                    .map(|_| MISSING)?,
-            };
-            Some((machine.object.name_any(), state))
-        };
-        let lost: Vec<_> = members.iter().filter_map(loss).collect();
-        if lost.is_empty() || lost.len() * 2 < members.len() {
-            return None;
-        }
-        let states: Vec<_> = lost
-            .iter()
-            .map(|(name, state)| format!("the VM of Machine {name} {state}"))
-            .collect();
-        let message = format!(
-            "{} of {} members are lost: {}",
-            lost.len(),
-            members.len(),
-            states.join(", ")
-        );
-        let certain = lost.iter().filter(|(_, state)| *state != MISSING).count();
-        let cure = if certain * 2 < members.len() {
-            "Check in DCS whether the VMs exist. The provider is still checking that. Do not \
-             delete Machines."
-        } else {
-            "Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER \
-             --repair`, or with `--snapshot latest` if none is left. Do not delete Machines."
-        };
-        Some(Finding {
-            message,
-            cause: "etcd has lost its quorum, because too few control plane VMs run.".to_owned(),
-            cure: Some(cure.to_owned()),
-            waits_for: Actor::User,
-            machines: lost.into_iter().map(|(name, _)| name).collect(),
-            state: State::Blocked,
-            rank: Rank::Prerequisite,
-            ..self.finding(view.object, &probe, None)
-        })
     }
 
     /// Reports an object that was deleted although its Cluster was not.
@@ -604,37 +351,6 @@ impl Explainer<'_> {
         owners.find_map(|owner| most_relevant(self.check(owner, changed)))
     }
 
-    /// Returns the conditions of an object in the order of their prerequisites. `changed` is the
-    /// time of the last change, which shows whether a step makes progress.
-    fn check(&self, object: &DynamicObject, changed: Option<Timestamp>) -> Vec<Finding> {
-        let order = match (kind(object), deleted(object)) {
-            ("Machine", Some(_)) => &["Paused", "Deleting"],
-            (kind, _) => ORDER
-                .iter()
-                .find(|order| order.kind == kind)
-                .map_or(&[][..], |order| order.conditions),
-        };
-        let is_new =
-            created(object).is_none_or(|created| self.now.duration_since(created) < FIRST_REPORT);
-        if !order.is_empty() && !is_new && conditions(object).next().is_none() {
-            return vec![Finding {
-                since: created(object),
-                cause: format!("No controller reports on the {}.", kind(object)),
-                cure: Some(
-                    "Check that its provider runs, and that its --watch-filter selects the object."
-                        .to_owned(),
-                ),
-                waits_for: Actor::Provider,
-                state: State::Blocked,
-                ..Finding::of(object)
-            }];
-        }
-        let reported = order.iter().filter_map(|type_| condition(object, type_));
-        reported
-            .map(|condition| self.finding(object, &specific(object, condition), changed))
-            .collect()
-    }
-
     /// Returns the errors of a pool's persistent disks. The first word of an error is its reason.
     fn disk_errors(&self, pool: &DynamicObject) -> Vec<Finding> {
         let disks = pool
@@ -674,72 +390,6 @@ impl Explainer<'_> {
             );
         }
         found
-    }
-
-    /// Evaluates a condition.
-    fn finding(
-        &self,
-        object: &DynamicObject,
-        condition: &Condition<'_>,
-        changed: Option<Timestamp>,
-    ) -> Finding {
-        let finding = Finding {
-            condition: condition.type_.to_owned(),
-            status: condition.status.to_owned(),
-            reason: condition.reason.to_owned(),
-            message: condition.message.to_owned(),
-            since: condition.since,
-            ..Finding::of(object)
-        };
-        let problem = match self.registry.find(kind(object), condition) {
-            Some(Meaning::Desired(_)) => return finding,
-            Some(Meaning::Problem(problem)) => problem,
-            None => {
-                let is_desired =
-                    (condition.status == "True") != IN_PROGRESS.contains(&condition.type_);
-                let state = if is_desired {
-                    State::Done
-                } else {
-                    State::Blocked
-                };
-                let cause = format!("{} is {}.", condition.type_, condition.status);
-                return Finding {
-                    cause,
-                    state,
-                    ..finding
-                };
-            }
-        };
-        let matching = problem
-            .messages
-            .iter()
-            .filter(|(text, _)| condition.message.contains(text.as_str()));
-        let special = matching.min_by_key(|(_, problem)| !problem.first);
-        let problem = special.map_or(problem, |(_, problem)| problem);
-        let since = if problem.waits == Actor::Time {
-            changed
-        } else {
-            condition.since
-        };
-        let age = since.map_or(SignedDuration::MAX, |since| self.now.duration_since(since));
-        let state = match problem.waits {
-            Actor::Nothing | Actor::Others => State::Done,
-            _ if age < problem.normal_time() => State::Moving,
-            _ => State::Blocked,
-        };
-        Finding {
-            state,
-            rank: if problem.first {
-                Rank::ControlPlane
-            } else {
-                Rank::Other
-            },
-            waits_for: problem.waits,
-            cause: problem.cause.clone(),
-            cure: problem.cure.clone(),
-            next_try: next_try(object, condition.type_),
-            ..finding
-        }
     }
 
     /// Returns the first symptom of a cluster that is not as desired although no cause is known.
@@ -814,45 +464,9 @@ impl Finding {
         }
     }
 
-    /// Returns whether another finding repeats this cause of a control plane, or is known to follow
-    /// from it.
-    fn explains(&self, other: &Self, control_plane: &Group<'_>) -> bool {
-        let is_of_owner = control_plane
-            .owner
-            .is_some_and(|owner| ObjectReference::of(owner) == other.object);
-        let is_stopped_step =
-            other.waits_for == Actor::Time && IN_PROGRESS.contains(&other.condition.as_str());
-        let lacks_machines = other.reason == "ConnectionDown" && control_plane.machines.is_empty();
-        let lacks_certificates =
-            self.condition == "CertificatesAvailable" && other.condition == self.condition;
-        other.cause == self.cause
-            || lacks_certificates
-            || is_of_owner && (is_stopped_step || lacks_machines)
-    }
-
     fn is_about_placement(&self) -> bool {
         PLACEMENT.contains(&self.condition.as_str())
     }
-}
-
-/// Returns the earliest time of the next attempt, which the infrastructure provider records after a
-/// failure.
-fn next_try(object: &DynamicObject, condition: &str) -> Option<Timestamp> {
-    let (annotation, field) = match (kind(object), condition) {
-        ("DCSCluster", "CredentialsValid") => (
-            "infrastructure.cluster.x-k8s.io/dcs-login-backoff",
-            "/until",
-        ),
-        ("DCSMachine", "VMProvisioned") => (MACHINE_RECORD, "/attempt/not_before"),
-        _ => return None,
-    };
-    recorded_time(object, annotation, field)
-}
-
-fn recorded_time(object: &DynamicObject, annotation: &str, field: &str) -> Option<Timestamp> {
-    let record: serde_json::Value =
-        serde_json::from_str(object.annotations().get(annotation)?).ok()?;
-    record.pointer(field)?.as_str()?.parse().ok()
 }
 
 fn is_relevant(finding: &Finding) -> bool {
@@ -879,29 +493,6 @@ fn waits_for_disks(machine: &MachineView<'_>, pool: &DynamicObject) -> bool {
     pool_name(infrastructure, "/spec") == pool.metadata.name.as_deref()
         && (has("PersistentDisksReady", "DiskError")
             || has("IPSlotClaimed", "IPPoolExhausted") && has_free_entries)
-}
-
-/// Replaces the general reason of a `KubeadmConfig` with that of the same condition in version
-/// v1beta1.
-fn specific<'a>(object: &'a DynamicObject, condition: Condition<'a>) -> Condition<'a> {
-    if kind(object) != "KubeadmConfig" {
-        return condition;
-    }
-    let old = object
-        .data
-        .pointer("/status/deprecated/v1beta1/conditions")
-        .and_then(serde_json::Value::as_array);
-    let old = old
-        .into_iter()
-        .flatten()
-        .find(|old| old["type"] == condition.type_);
-    let reason = old
-        .and_then(|old| old["reason"].as_str())
-        .unwrap_or(condition.reason);
-    Condition {
-        reason,
-        ..condition
-    }
 }
 
 /// Adds a finding, or its object to a finding with the same condition and reason.
