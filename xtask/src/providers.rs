@@ -35,6 +35,12 @@ pub struct Provider {
     pub load_balancer_image: Option<&'static str>,
 }
 
+/// Returns the names of the binaries of these providers, and that of the plugin.
+pub fn programs<'a>(providers: impl IntoIterator<Item = &'a Provider>) -> Vec<&'static str> {
+    let images = providers.into_iter().flat_map(|provider| provider.images);
+    images.map(|(name, _)| *name).chain([PLUGIN]).collect()
+}
+
 /// All providers.
 pub const PROVIDERS: [Provider; 3] = [
     Provider {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     command, paths,
     progress::Progress,
-    providers::{PLUGIN, Provider, RELEASED},
+    providers::{self, Provider, RELEASED},
 };
 
 /// The list, in the root of a checkout.
@@ -109,8 +109,7 @@ impl Release {
         command::git(&workspace, &["archive", &output, &self.commit])?;
         tar::Archive::new(archive.reopen()?).unpack(&source)?;
 
-        let images = self.providers().flat_map(|(provider, _)| provider.images);
-        let programs: Vec<_> = images.map(|(name, _)| *name).chain([PLUGIN]).collect();
+        let programs = providers::programs(self.providers().map(|(provider, _)| provider));
         let target = source.join("target");
         let mut cargo = command::cargo();
         cargo

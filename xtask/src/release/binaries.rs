@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use xtask::{
     command, packages, paths,
     progress::Progress,
-    providers::{PLUGIN, RELEASED},
+    providers::{self, RELEASED},
 };
 
 /// Processor architecture of a binary.
@@ -108,8 +108,7 @@ pub fn architectures(selected: &[Architecture]) -> Result<Vec<Architecture>> {
 /// They are always built together. How Cargo compiles a library depends on all selected programs,
 /// so another selection would give a provider another image.
 pub fn build_products(architecture: Architecture, progress: &Progress) -> Result<PathBuf> {
-    let images = RELEASED.iter().flat_map(|provider| provider.images);
-    let names: Vec<_> = images.map(|(name, _)| *name).chain([PLUGIN]).collect();
+    let names = providers::programs(RELEASED);
     Ok(build(&names, &["--release"], architecture, progress)?.join("release"))
 }
 

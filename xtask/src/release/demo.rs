@@ -6,7 +6,7 @@ use anyhow::Result;
 use xtask::{
     command, paths,
     progress::Progress,
-    providers::{DEFAULT_REGISTRY, PLUGIN, PROVIDERS},
+    providers::{self, DEFAULT_REGISTRY, PROVIDERS},
     repository::Repository,
     toolchain::{Build, Needs, Selection},
 };
@@ -31,8 +31,7 @@ const FILES: [&str; 6] = [
 
 /// Writes the archive for the architecture of this machine.
 pub fn write(output: &Path, architecture: Architecture, progress: &Progress) -> Result<()> {
-    let images = PROVIDERS.iter().flat_map(|provider| provider.images);
-    let products: Vec<_> = images.map(|(name, _)| *name).chain([PLUGIN]).collect();
+    let products = providers::programs(&PROVIDERS);
     let of_products = binaries::build_products(architecture, progress)?;
     let of_tests = binaries::build_test_programs(&TEST_PROGRAMS, architecture, progress)?;
     let of_go = Selection::new(Needs::default(), Build::Debug, None)?.provide(progress)?;
