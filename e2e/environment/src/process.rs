@@ -175,8 +175,9 @@ pub async fn output(command: &mut Command, input: Option<&[u8]>) -> Result<Strin
         .await
         .with_context(|| format!("`{shown}` takes longer than 180 s"))??;
     if !output.status.success() {
+        // The summary of a test run shows only the first line of a failure.
         bail!(
-            "`{shown}` ended with {}\n{}",
+            "`{shown}` ended with {}: {}",
             output.status,
             String::from_utf8_lossy(&output.stderr).trim_end()
         );

@@ -11,7 +11,7 @@
 //! The published manifests are used without a ClusterClass and with these changes: replica counts,
 //! pools of the needed size, the key algorithm of the templates, and no `controlPlaneHA`, because a
 //! compute cluster supports only twenty rules. The simulated site has enough capacity, and its
-//! tasks take a tenth of their usual time.
+//! tasks take a fiftieth of their usual time.
 //!
 //! CPU time and memory come from `/proc`, requests of the managers from the audit log, and all
 //! others from the API server's metrics. Managers run without leader election, whose lease each

@@ -170,6 +170,24 @@ async fn lose_control_plane(environment: &Environment, shape: &Shape) -> Result<
     Ok(())
 }
 
+/// Runs `kubectl replace`, and again after a conflict. kubectl reads the resource version first, so
+/// any write of a controller in that moment makes it fail.
+async fn replace_object(environment: &Environment, object: &Value) -> Result<()> {
+    let manifest = object.to_string();
+    wait::until(TIMEOUT, async || {
+        let mut kubectl = environment.management.kubectl();
+        kubectl.args(["replace", "--filename=-"]);
+        match process::output(&mut kubectl, Some(manifest.as_bytes())).await {
+            Ok(_) => Ok(Ok(())),
+            Err(error) if error.to_string().contains("Error from server (Conflict)") => {
+                Ok(Err(error.to_string()))
+            }
+            Err(error) => Err(error),
+        }
+    })
+    .await
+}
+
 /// Replaces the objects of the providers with their manifests, in which the disks have grown.
 async fn replace(environment: &Environment, shape: &Shape, objects: &mut Vec<Value>) -> Result<()> {
     let kinds = [kinds::POOL, kinds::DCS_CLUSTER, kinds::CONTROL_PLANE];
@@ -203,12 +221,9 @@ async fn replace(environment: &Environment, shape: &Shape, objects: &mut Vec<Val
     entries
         .filter_map(|entry| entry.pointer_mut("/persistentDisk/0/quantityGB"))
         .for_each(|size| *size = json!(15));
-    let mut replace = environment.management.kubectl();
-    process::output(
-        replace.args(["replace", "--filename=-"]),
-        Some(manifests::list(objects).as_bytes()),
-    )
-    .await?;
+    for object in &*objects {
+        replace_object(environment, object).await?;
+    }
     let after = records().await?;
     ensure!(
         after == before,
