@@ -53,12 +53,13 @@ pub fn client_config(
         roots: Some(roots),
         provider: provider(),
     });
-    Ok(Arc::new(
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
-            .with_client_auth_cert(chain, key)?,
-    ))
+    let mut config = builder
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_client_auth_cert(chain, key)?;
+    // Members can have the same name here, and none could resume the session of another.
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
 }
 
 /// Issues a client certificate of the etcd CA. Its key never leaves this process, so the cheapest
@@ -121,8 +122,6 @@ where
         .iter()
         .map(|protocol| protocol.as_bytes().to_vec())
         .collect();
-    // Members can have the same name here, and none could resume the session of another.
-    config.resumption = Resumption::disabled();
     let name = ServerName::try_from(name.to_owned())
         .unwrap_or_else(|_| std::net::IpAddr::from([127, 0, 0, 1]).into());
     let handshake = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream);

@@ -491,27 +491,26 @@ impl ControllerBuilder {
         informer: &Informer<K>,
         keys: impl Fn(Option<&K>, Option<&K>) -> Vec<ObjectKey> + Send + Sync + 'static,
     ) -> Self {
-        let enqueuer = self.enqueuer.clone();
-        informer.subscribe(move |change: &Change<K>| {
-            for key in keys(change.old.as_deref(), change.new.as_deref()) {
-                enqueuer.add(key, priority(change));
-            }
-        });
-        self
+        self.watches_within(informer, keys, |_, _| None)
     }
 
-    /// Like [`Self::watches`], for changes that are not urgent. They share the next reconcile,
-    /// which begins after `delay` at the latest.
+    /// Like [`Self::watches`], if some changes are not urgent. A change for which `delay` returns a
+    /// time shares the next reconcile, which begins after that time at the latest.
     pub fn watches_within<K: CacheableResource>(
         self,
-        delay: Duration,
         informer: &Informer<K>,
         keys: impl Fn(Option<&K>, Option<&K>) -> Vec<ObjectKey> + Send + Sync + 'static,
+        delay: fn(Option<&K>, Option<&K>) -> Option<Duration>,
     ) -> Self {
         let enqueuer = self.enqueuer.clone();
         informer.subscribe(move |change: &Change<K>| {
-            for key in keys(change.old.as_deref(), change.new.as_deref()) {
-                enqueuer.add_after(key, delay, priority(change));
+            let old = change.old.as_deref();
+            let new = change.new.as_deref();
+            for key in keys(old, new) {
+                match delay(old, new) {
+                    Some(delay) => enqueuer.add_after(key, delay, priority(change)),
+                    None => enqueuer.add(key, priority(change)),
+                }
             }
         });
         self

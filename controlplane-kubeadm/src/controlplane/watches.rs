@@ -96,7 +96,6 @@ pub(crate) fn register(
     let of_rotation = clusters.clone();
     let all = caches.clone();
     let of_machine = caches.clone();
-    let of_details = caches.clone();
     let enqueuer = manager
         .controller(
             "kubeadmcontrolplane",
@@ -105,14 +104,11 @@ pub(crate) fn register(
             settings.concurrency,
         )
         .watches(&clusters, map_cluster)
-        .watches(&machines, move |old, new| {
-            let mut keys = map_machine(&of_machine, old, new);
-            keys.retain(|_| old.map(without_details) != new.map(without_details));
-            keys
-        })
-        .watches_within(DETAILS_DELAY, &machines, move |old, new| {
-            map_machine(&of_details, old, new)
-        })
+        .watches_within(
+            &machines,
+            move |old, new| map_machine(&of_machine, old, new),
+            delay_of_change,
+        )
         .watches(&configs, move |old, new| map_config(&caches, old, new))
         .watches(&restores, move |old, new| {
             let cluster = new
@@ -207,6 +203,10 @@ fn map_machine(caches: &Caches, old: Option<&Machine>, new: Option<&Machine>) ->
         .filter(matters)
         .into_iter()
         .collect()
+}
+
+fn delay_of_change(old: Option<&Machine>, new: Option<&Machine>) -> Option<Duration> {
+    (old.map(without_details) == new.map(without_details)).then_some(DETAILS_DELAY)
 }
 
 /// Returns a Machine without the fields that appear at most in messages, and without the conditions

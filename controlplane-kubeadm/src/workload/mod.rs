@@ -11,11 +11,12 @@ mod open_etcd;
 mod pods;
 pub mod probe;
 mod read;
+mod static_pods;
 mod watcher;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use manager::{ErrorCategory, ReconcileError};
 
 pub use add_ons::{AddOns, upgrade_add_ons};
@@ -27,6 +28,7 @@ pub use nodes::{delete_nodes_without_machine, mark_leaving};
 pub use open_etcd::OpenEtcd;
 pub use pods::{EtcdConnection, PodConnector, PortForwardConnector, Visitor};
 pub use read::{EtcdAccess, is_initialized, read};
+pub use static_pods::StaticPod;
 pub use watcher::WorkloadWatcher;
 
 use etcd::EtcdClusterView;
@@ -56,7 +58,7 @@ pub struct WorkloadState {
     /// Control plane Nodes by name; `Err` is the reason why they could not be read.
     pub nodes: Result<BTreeMap<String, Node>, String>,
     /// Static pods by name; `Err` is the reason why they could not be read.
-    pub pods: Result<BTreeMap<String, Pod>, String>,
+    pub pods: Result<BTreeMap<String, StaticPod>, String>,
     /// State of etcd.
     pub etcd: EtcdState,
 }

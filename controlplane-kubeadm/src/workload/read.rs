@@ -4,12 +4,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
-use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::{Api, ResourceExt, api::ListParams};
 use manager::workload::WorkloadClient;
 
 use super::{
     Error, EtcdState, KUBE_SYSTEM, NODE_ROLE, NodeIdentity, OpenEtcd, PodConnector, WorkloadState,
+    static_pods,
 };
 use etcd::{ConnectOptions, EtcdClusterView, EtcdMember, Minor};
 
@@ -59,7 +60,7 @@ pub async fn read(
 ) -> Result<WorkloadState, Error> {
     let (nodes, pods_read) = tokio::join!(
         with_timeout(read_nodes(client, machines)),
-        with_timeout(read_pods(client))
+        with_timeout(static_pods::list(client.client()))
     );
     let mut workload = WorkloadState {
         nodes: split_refusal(nodes)?,
@@ -142,18 +143,6 @@ async fn read_nodes(
         }
     }
     Ok(nodes)
-}
-
-async fn read_pods(client: &WorkloadClient) -> Result<BTreeMap<String, Pod>, Error> {
-    let api: Api<Pod> = Api::namespaced(client.client().clone(), KUBE_SYSTEM);
-    let listed = api
-        .list(&ListParams::default().labels(super::CONTROL_PLANE_PODS))
-        .await?;
-    Ok(listed
-        .items
-        .into_iter()
-        .map(|pod| (pod.name_any(), pod))
-        .collect())
 }
 
 async fn read_etcd(

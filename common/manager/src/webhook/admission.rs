@@ -10,11 +10,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use kube::core::{
-    DynamicObject, Status,
-    admission::{AdmissionRequest, AdmissionResponse, AdmissionReview},
+    DynamicObject, Status, TypeMeta,
+    admission::{AdmissionRequest, AdmissionResponse},
     response::{StatusCause, StatusDetails},
 };
-use serde_json::{Map, Value};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::managed_fields::WithoutManagedFields;
 
 /// Operation on an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -135,11 +138,28 @@ fn invalid(subject: StatusDetails, errors: &[FieldError]) -> Status {
         .with_details(StatusDetails { causes, ..subject })
 }
 
+#[derive(Deserialize)]
+struct Review {
+    #[serde(flatten)]
+    types: TypeMeta,
+    request: ReviewRequest,
+}
+
+/// kube's request, whose objects lack the managed fields. No webhook reads or changes those.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ReviewRequest {
+    object: Option<WithoutManagedFields>,
+    old_object: Option<WithoutManagedFields>,
+    #[serde(flatten)]
+    attributes: AdmissionRequest<DynamicObject>,
+}
+
 fn respond(
     body: &[u8],
     handle: impl FnOnce(AdmissionResponse, &Request) -> Result<AdmissionResponse, Vec<FieldError>>,
 ) -> Response {
-    let review: AdmissionReview<DynamicObject> = match serde_json::from_slice(body) {
+    let Review { types, mut request } = match serde_json::from_slice(body) {
         Ok(review) => review,
         Err(error) => {
             return (
@@ -149,21 +169,13 @@ fn respond(
                 .into_response();
         }
     };
-    let request: AdmissionRequest<DynamicObject> = match review.try_into() {
-        Ok(request) => request,
-        Err(error) => {
-            return (
-                StatusCode::BAD_REQUEST,
-                format!("not an AdmissionReview: {error}"),
-            )
-                .into_response();
-        }
-    };
-    let response = AdmissionResponse::from(&request);
+    let attributes = &mut request.attributes;
+    attributes.types = types;
+    let response = AdmissionResponse::from(&*attributes);
     let subject = StatusDetails {
-        name: request.name.clone(),
-        group: request.kind.group.clone(),
-        kind: request.kind.kind.clone(),
+        name: attributes.name.clone(),
+        group: attributes.kind.group.clone(),
+        kind: attributes.kind.kind.clone(),
         uid: String::new(),
         causes: Vec::new(),
         retry_after_seconds: 0,
@@ -177,20 +189,11 @@ fn respond(
     Json(answer.into_review()).into_response()
 }
 
-/// Returns an object without its managed fields, which no webhook reads or changes.
-fn to_value(mut object: DynamicObject) -> Value {
-    object.metadata.managed_fields = None;
-    let data = std::mem::replace(&mut object.data, Value::Object(Map::new()));
-    let mut value = serde_json::to_value(object).unwrap_or_default();
-    if let (Value::Object(fields), Value::Object(data)) = (&mut value, data) {
-        fields.extend(data);
-    }
-    value
-}
-
-fn to_request(request: AdmissionRequest<DynamicObject>) -> Request {
+fn to_request(received: ReviewRequest) -> Request {
     use kube::core::admission::Operation as Asked;
-    let value = |object: Option<DynamicObject>| object.map(to_value).unwrap_or_default();
+    let request = received.attributes;
+    let value =
+        |object: Option<WithoutManagedFields>| object.map(|object| object.0).unwrap_or_default();
     // The name depends on whether the controller manager uses a service account for each
     // controller.
     let collectors = [
@@ -210,8 +213,8 @@ fn to_request(request: AdmissionRequest<DynamicObject>) -> Request {
             Asked::Delete => Operation::Delete,
             Asked::Update | Asked::Connect => Operation::Update,
         },
-        object: value(request.object),
-        old: value(request.old_object),
+        object: value(received.object),
+        old: value(received.old_object),
         dry_run: request.dry_run,
         subresource: request.sub_resource.unwrap_or_default(),
     }

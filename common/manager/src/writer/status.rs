@@ -1,59 +1,57 @@
 //! Compares the observed status of an object with the desired one.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 /// Returns a merge patch from the `found` to the `desired` status, or `None` if they are equal.
 ///
 /// Conditions of types that are neither desired nor `optional` belong to other controllers: they
 /// are kept, and so is the order of the list.
 pub(super) fn difference(found: &Value, desired: &Value, optional: &[&str]) -> Option<Value> {
-    let mut desired = desired.clone();
+    let mut merged = desired.clone();
     if let Some(found) = found["conditions"].as_array() {
         let own = desired["conditions"]
             .as_array()
-            .cloned()
-            .unwrap_or_default();
-        let of_type = |list: &[Value], condition: &Value| {
-            list.iter()
-                .find(|other| other["type"] == condition["type"])
-                .cloned()
-        };
+            .map_or(&[][..], Vec::as_slice);
         let kept = found.iter().filter_map(|condition| {
             let is_foreign = optional.iter().all(|type_| condition["type"] != *type_);
-            of_type(&own, condition).or_else(|| is_foreign.then(|| condition.clone()))
+            of_same_type(own, condition).or(is_foreign.then_some(condition))
         });
         let added = own
             .iter()
-            .filter(|condition| of_type(found, condition).is_none())
-            .cloned();
-        desired["conditions"] = kept.chain(added).collect();
+            .filter(|condition| of_same_type(found, condition).is_none());
+        merged["conditions"] = kept.chain(added).cloned().collect();
     }
-    let patch = changed_fields(&fields(found), &fields(&desired));
+    let patch = changed_fields(found, &merged);
     (!patch.is_empty()).then_some(Value::Object(patch))
+}
+
+fn of_same_type<'a>(conditions: &'a [Value], condition: &Value) -> Option<&'a Value> {
+    conditions
+        .iter()
+        .find(|other| other["type"] == condition["type"])
 }
 
 /// Returns the merge patch (RFC 7386) between two objects.
 pub fn merge_patch(from: &Value, to: &Value) -> Value {
-    Value::Object(changed_fields(&fields(from), &fields(to)))
+    Value::Object(changed_fields(from, to))
 }
 
 /// Returns the fields of an object. A status that was never written has none.
-fn fields(object: &Value) -> Map<String, Value> {
-    object.as_object().cloned().unwrap_or_default()
+fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
 }
 
-fn changed_fields(from: &Map<String, Value>, to: &Map<String, Value>) -> Map<String, Value> {
-    let removed = from
-        .keys()
-        .filter(|field| !to.contains_key(*field))
-        .map(|field| (field.clone(), Value::Null));
-    let changed = to
-        .iter()
-        .filter(|(field, value)| from.get(*field) != Some(value))
+fn changed_fields(from: &Value, to: &Value) -> Map<String, Value> {
+    let removed = fields(from)
+        .filter(|(field, _)| to.get(field).is_none())
+        .map(|(field, _)| (field.clone(), Value::Null));
+    let changed = fields(to)
+        .filter(|(field, value)| from.get(field) != Some(value))
         .map(|(field, value)| {
-            let change = match (from.get(field), value) {
-                (Some(Value::Object(from)), Value::Object(to)) => json!(changed_fields(from, to)),
-                _ => value.clone(),
+            let change = if from[field].is_object() && value.is_object() {
+                merge_patch(&from[field], value)
+            } else {
+                value.clone()
             };
             (field.clone(), change)
         });
@@ -70,6 +68,7 @@ mod tests {
         NumberedSources, Options, Patch, Server, Target, WriteParams, transport::HttpServer,
     };
     use serde::{Deserialize, Serialize};
+    use serde_json::json;
 
     use super::*;
     use crate::{Writer, clock::SystemClock, read_your_writes::UnobservedWrites};

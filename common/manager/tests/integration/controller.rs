@@ -163,10 +163,14 @@ async fn start(
     let objects = manager.informer(Informer::<ConfigMap>::default());
     manager
         .controller("test", &objects, recorder.clone(), 1)
-        .watches_within(Duration::from_secs(5), &objects, |_, new| {
-            let key = new.map(ObjectKey::of).filter(|key| key.name == "detail");
-            key.iter().map(|key| key.with_name("owner")).collect()
-        });
+        .watches_within(
+            &objects,
+            |_, new| {
+                let key = new.map(ObjectKey::of).filter(|key| key.name == "detail");
+                key.iter().map(|key| key.with_name("owner")).collect()
+            },
+            |_, _| Some(Duration::from_secs(5)),
+        );
     let running = manager.start().await.unwrap();
     Process {
         running,

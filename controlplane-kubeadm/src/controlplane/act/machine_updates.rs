@@ -33,7 +33,13 @@ impl Actor {
             }
             let desired = objects::updated_machine(&observed.desired, machine);
             let body = json!(desired);
-            if self.needs_apply(machine.uid(), &body, &json!(**machine)) {
+            // The status is most of a Machine, and no part of the apply.
+            let current = json!(Machine {
+                metadata: machine.metadata.clone(),
+                spec: machine.spec.clone(),
+                status: None
+            });
+            if self.needs_apply(machine.uid(), &body, &current) {
                 fault::around("sync-machine", self.writer.apply(&desired, Some(machine))).await?;
                 self.record_applied(machine.uid(), &body);
             }

@@ -16,7 +16,7 @@ use manager::{ObjectKey, ReconcileError, fault};
 use serde_json::json;
 
 use super::{
-    super::{ControlPlaneReconciler, decide::Step, observe::ManagementState},
+    super::{ControlPlaneReconciler, observe::ManagementState},
     Actor,
 };
 use crate::{
@@ -92,8 +92,13 @@ impl ControlPlaneReconciler {
         succeeded: bool,
     ) -> Result<Option<Duration>, ReconcileError> {
         let key = ObjectKey::of(&*observed.control_plane);
+        let removed_at = self
+            .retained
+            .lock()
+            .get(&key)
+            .and_then(|retained| retained.member_removed_at);
         if report.is_unreadable
-            && let Some(delay) = self.expected_outage(&key)
+            && let Some(delay) = delay::expected_outage(removed_at, self.clock.monotonic())
         {
             return Ok(Some(delay));
         }
@@ -121,20 +126,15 @@ impl ControlPlaneReconciler {
             let generation = machine.metadata.generation;
             let desired =
                 merge_conditions(&fact.conditions, updates, removed, generation, observed.now);
-            let change =
-                delay::condition_change(machine.conditions(), &desired, report.initialized);
+            let change = delay::condition_change(machine, &desired, report.initialized);
             changes.extend(change.map(|change| (machine, change, desired)));
         }
         let status = report::build_status(observed, report, succeeded);
         let is_starting = succeeded && !observed.certificates_in_use && observed.template.is_ok();
-        // The status does not show this step yet. The reconcile that follows at once writes a newer
-        // one.
+        let step = report.next.as_ref().and_then(|next| next.as_ref().ok());
         let is_outdated = succeeded
             && observed.control_plane.is_initialized()
-            && matches!(
-                report.next,
-                Some(Ok(Step::Create { init: false, .. } | Step::Delete { .. }))
-            );
+            && delay::is_outdated(step, &observed.machines);
         let change =
             delay::status_change(observed.control_plane.status.as_ref(), &status, is_starting)
                 .map(|change| if is_outdated { Change::Detail } else { change });
@@ -159,15 +159,6 @@ impl ControlPlaneReconciler {
             outcome = outcome.and(fault::around("write-status", write).await);
         }
         outcome.map(|()| delay)
-    }
-
-    /// Returns for how much longer a failed read shows nothing about the health of a cluster. After
-    /// the removal of an etcd member, its API server fails requests until the load balancer drops
-    /// it.
-    fn expected_outage(&self, key: &ObjectKey) -> Option<Duration> {
-        let removed_at = self.retained.lock().get(key)?.member_removed_at?;
-        let left = (removed_at + delay::MAX_DELAY).saturating_sub(self.clock.monotonic());
-        (!left.is_zero()).then_some(left)
     }
 }
 

@@ -6,13 +6,13 @@ use cluster_api::{
     conditions::{ConditionUpdate, Status},
     messages::WITHOUT_MACHINE,
 };
-use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node};
 use kube::ResourceExt;
 
 use super::{CheckedMachine, waiting_for_node};
 use crate::{
     api::names::{machine, reason},
-    workload::{NODE_ROLE, WorkloadState},
+    workload::{NODE_ROLE, StaticPod, WorkloadState},
 };
 
 /// Taint that the node lifecycle controller sets on unreachable Nodes.
@@ -222,7 +222,7 @@ fn node_condition(node: &Node, expects_taint: bool) -> ConditionUpdate {
     }
 }
 
-fn pod_condition(type_: &str, name: &str, pods: &BTreeMap<String, Pod>) -> ConditionUpdate {
+fn pod_condition(type_: &str, name: &str, pods: &BTreeMap<String, StaticPod>) -> ConditionUpdate {
     let update =
         |status, reason: &str, message: &str| ConditionUpdate::new(type_, status, reason, message);
     let Some(pod) = pods.get(name) else {

@@ -1,9 +1,9 @@
 use ::etcd::{Alarm, EtcdClusterView, EtcdMember};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use serde_json::json;
 
 use super::*;
-use crate::workload::{EtcdState, NodeIdentity};
+use crate::workload::{EtcdState, NodeIdentity, StaticPod};
 
 fn checked_machine(name: &str, node: Option<&str>) -> CheckedMachine {
     CheckedMachine {
@@ -31,7 +31,7 @@ fn node(name: &str) -> Node {
     .unwrap()
 }
 
-fn pod(ready: bool) -> Pod {
+fn pod(ready: bool) -> StaticPod {
     let status = if ready { "True" } else { "False" };
     serde_json::from_value(json!({
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": status}]},

@@ -159,10 +159,9 @@ impl ControlPlaneReconciler {
         access: &EtcdAccess,
     ) -> Result<WorkloadState, String> {
         self.watcher.watch(key, client);
-        let is_outdated = |reasons: &Vec<String>| !reasons.is_empty();
         let upgrade = etcd_target(&observed.desired)
             .minor
-            .filter(|_| observed.rollout_reasons.values().any(is_outdated));
+            .filter(|_| has_outdated_machine(observed));
         let mut open = self.open_etcd.lock().remove(key);
         let read = workload::read(
             client,
@@ -236,17 +235,20 @@ impl ControlPlaneReconciler {
     }
 }
 
+fn has_outdated_machine(observed: &ManagementState) -> bool {
+    observed
+        .rollout_reasons
+        .values()
+        .any(|reasons| !reasons.is_empty())
+}
+
 /// Whether Machines join or leave a cluster, so that its next reconcile follows soon.
 fn is_changing(observed: &ManagementState) -> bool {
     let joins_or_leaves =
         |machine: &Arc<Machine>| machine.is_deleting() || machine.node_name().is_none();
-    let has_outdated = observed
-        .rollout_reasons
-        .values()
-        .any(|reasons| !reasons.is_empty());
     observed.machines.len() > 1
         && observed.restores.is_empty()
-        && (has_outdated || observed.machines.iter().any(joins_or_leaves))
+        && (has_outdated_machine(observed) || observed.machines.iter().any(joins_or_leaves))
 }
 
 /// Whether the first `kubeadm init` may have completed, which takes a Machine with provisioned

@@ -1,11 +1,15 @@
 //! Delays writes of details that change every second while Machines start, and that no controller
 //! acts on. They are written with the next change that matters, or after a short time.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use cluster_api::conditions::{is_true, types::DELETING};
+use cluster_api::{
+    conditions::{is_true, types::READY},
+    v1beta2::Machine,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
+use super::super::decide::Step;
 use crate::api::{
     names::{condition, machine},
     v1beta2::KubeadmControlPlaneStatus,
@@ -71,10 +75,11 @@ pub fn status_change(
 /// Until the control plane is initialized the generation is ignored: it changes twice in that time,
 /// while the conditions are unknown.
 pub fn condition_change(
-    shown: &[Condition],
+    machine: &Machine,
     desired: &[Condition],
     is_initialized: bool,
 ) -> Option<Change> {
+    let shown = machine.conditions();
     let without_generation = |condition: &Condition| Condition {
         observed_generation: None,
         ..condition.clone()
@@ -87,13 +92,32 @@ pub fn condition_change(
             .map(without_generation)
             .eq(desired.iter().map(without_generation))
     };
-    // Core already reports that a deleted Machine is not ready.
+    // Core itself reports that a deleted Machine is not ready.
     let mut details = Vec::new();
-    if is_true(shown, DELETING) {
+    if machine.is_deleting() {
         details.extend(machine::HEALTH);
         details.push(machine::NODE);
     }
     has_changed.then(|| Change::of(states(shown, &details) != states(desired, &details)))
+}
+
+/// Whether the counts of a status are about to change, so that a newer status follows at once. That
+/// is so after a step that adds or deletes a Machine, and until core reports that a deleted Machine
+/// is not ready.
+pub fn is_outdated(step: Option<&Step>, machines: &[Arc<Machine>]) -> bool {
+    let is_still_ready =
+        |machine: &Arc<Machine>| machine.is_deleting() && is_true(machine.conditions(), READY);
+    matches!(
+        step,
+        Some(Step::Create { init: false, .. } | Step::Delete { .. })
+    ) || machines.iter().any(is_still_ready)
+}
+
+/// Returns for how much longer a failed read shows nothing about the health of a cluster. After the
+/// removal of an etcd member, its API server fails requests until the load balancer drops it.
+pub fn expected_outage(member_removed_at: Option<Duration>, now: Duration) -> Option<Duration> {
+    let left = (member_removed_at? + MAX_DELAY).saturating_sub(now);
+    (!left.is_zero()).then_some(left)
 }
 
 fn states(conditions: &[Condition], without: &[&str]) -> Vec<(String, String)> {
@@ -109,6 +133,8 @@ fn states(conditions: &[Condition], without: &[&str]) -> Vec<(String, String)> {
 mod tests {
     use cluster_api::conditions::{ConditionUpdate, update_conditions};
     use jiff::Timestamp;
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use serde_json::json;
 
     use super::*;
 
@@ -122,28 +148,42 @@ mod tests {
         update_conditions(&[], updates, Some(1), Timestamp::UNIX_EPOCH)
     }
 
+    fn machine_with(conditions: &[Condition]) -> Machine {
+        let infrastructure = json!({"apiGroup": "example.org", "kind": "VM", "name": "m"});
+        serde_json::from_value(json!({
+            "metadata": {"name": "m"},
+            "spec": {"clusterName": "c", "bootstrap": {}, "infrastructureRef": infrastructure},
+            "status": {"conditions": conditions},
+        }))
+        .unwrap()
+    }
+
     #[test]
     fn delays_messages_and_generations_of_a_machine() {
         let machine =
             |healthy: bool, message: &str| conditions(&[("APIServerPodHealthy", healthy, message)]);
         let shown = machine(false, "a");
+        let before = machine_with(&shown);
         let newer = [Condition {
             observed_generation: Some(2),
             ..shown[0].clone()
         }];
-        assert_eq!(condition_change(&shown, &shown, true), None);
-        assert_eq!(condition_change(&shown, &newer, false), None);
-        assert_eq!(condition_change(&shown, &newer, true), Some(Change::Detail));
+        assert_eq!(condition_change(&before, &shown, true), None);
+        assert_eq!(condition_change(&before, &newer, false), None);
         assert_eq!(
-            condition_change(&shown, &machine(false, "b"), false),
+            condition_change(&before, &newer, true),
             Some(Change::Detail)
         );
         assert_eq!(
-            condition_change(&shown, &machine(true, "a"), true),
+            condition_change(&before, &machine(false, "b"), false),
+            Some(Change::Detail)
+        );
+        assert_eq!(
+            condition_change(&before, &machine(true, "a"), true),
             Some(Change::Significant)
         );
         assert_eq!(
-            condition_change(&[], &shown, false),
+            condition_change(&machine_with(&[]), &shown, false),
             Some(Change::Significant)
         );
     }
@@ -154,10 +194,36 @@ mod tests {
             (machine::API_SERVER, Change::Detail),
             (machine::OWNER_REMEDIATED, Change::Significant),
         ] {
-            let deleted = |status| conditions(&[(DELETING, true, ""), (type_, status, "")]);
+            let mut deleted = machine_with(&conditions(&[(type_, true, "")]));
+            deleted.metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
             assert_eq!(
-                condition_change(&deleted(true), &deleted(false), true),
+                condition_change(&deleted, &conditions(&[(type_, false, "")]), true),
                 Some(expected)
+            );
+        }
+    }
+
+    #[test]
+    fn a_status_is_outdated_while_a_deleted_machine_counts_as_ready() {
+        for (is_deleted, is_ready, expected) in [
+            (true, true, true),
+            (true, false, false),
+            (false, true, false),
+        ] {
+            let mut machine = machine_with(&conditions(&[(READY, is_ready, "")]));
+            machine.metadata.deletion_timestamp = is_deleted.then_some(Time(Timestamp::UNIX_EPOCH));
+            assert_eq!(is_outdated(None, &[Arc::new(machine)]), expected);
+        }
+    }
+
+    #[test]
+    fn expects_an_outage_only_shortly_after_the_removal_of_a_member() {
+        let seconds = Duration::from_secs;
+        assert_eq!(expected_outage(None, seconds(5)), None);
+        for (now, left) in [(100, Some(20)), (119, Some(1)), (120, None), (900, None)] {
+            assert_eq!(
+                expected_outage(Some(seconds(100)), seconds(now)),
+                left.map(seconds)
             );
         }
     }

@@ -65,7 +65,10 @@ pub fn conditions_to_v1beta1(status: &mut Map<String, Value>) {
     let v1beta1 = object(status, "deprecated").and_then(|deprecated| take(deprecated, "v1beta1"));
     status.remove("deprecated");
     if let Some(conditions) = v1beta2 {
-        status.insert("v1beta2".to_owned(), json!({"conditions": conditions}));
+        status.insert(
+            "v1beta2".to_owned(),
+            Value::from_iter([("conditions", conditions)]),
+        );
     }
     if let Some(Value::Object(fields)) = v1beta1 {
         for field in ["conditions", "failureReason", "failureMessage"] {
