@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_api::v1beta2::Cluster;
+use cluster_api::v1beta2::{Cluster, ContractReference, Machine};
 use kube::ResourceExt;
 use manager::{ObjectKey, rechecks::HOURLY};
 
@@ -86,6 +86,21 @@ impl ControlPlaneReconciler {
         }
     }
 
+    /// Whether a Machine waits for the bootstrap provider. With many clusters, core may take
+    /// minutes to copy the name of the data from the KubeadmConfig.
+    fn lacks_boot_data(&self, machine: &Machine) -> bool {
+        let bootstrap = &machine.spec.bootstrap;
+        let has_data = |reference: &ContractReference| {
+            let config = self
+                .caches
+                .configs
+                .get(&ObjectKey::of(machine).with_name(&reference.name));
+            let status = config.as_ref().and_then(|config| config.status.as_ref());
+            status.is_some_and(|status| !status.data_secret_name.is_empty())
+        };
+        bootstrap.data_secret_name.is_none() && !bootstrap.config_ref.as_ref().is_some_and(has_data)
+    }
+
     /// Records whether a reconcile has found a problem. Returns the time until the next read,
     /// unless a resync comes first.
     pub(super) fn plan_next_read(
@@ -96,12 +111,12 @@ impl ControlPlaneReconciler {
     ) -> Option<Duration> {
         // The bootstrap provider may be waiting for a Secret that only the cache of this process
         // still has.
-        let lacks_boot_data = observed.control_plane.is_initialized()
+        let lacks_boot_data = observed.cluster.is_control_plane_initialized()
             && observed
                 .machines
                 .iter()
                 .chain(&observed.workers)
-                .any(|machine| machine.spec.bootstrap.data_secret_name.is_none());
+                .any(|machine| self.lacks_boot_data(machine));
         let mut retained = self.retained.lock();
         let since = &mut retained.entry(key.clone()).or_default().problem_since;
         *since = (has_problem || lacks_boot_data)
