@@ -1,4 +1,4 @@
-# One replica runs the controllers, and all serve webhooks. The largest provider needs 54 MiB for 100 clusters, and
+# One replica runs the controllers, and all serve webhooks. The largest provider needs 55 MiB for 100 clusters, and
 # 339 MiB for 1,000; see docs/performance.md.
 apiVersion: apps/v1
 kind: Deployment
