@@ -155,7 +155,8 @@ impl RotationReconciler {
         }
         if !failures.is_empty() {
             let message = format!(
-                "Checking again. Replace a machine that is still listed after some minutes: {}",
+                "Checking again. Replace a machine that is still listed after some minutes, or \
+                 delete its Node if the machine is gone: {}",
                 listed(&failures)
             );
             return Ok(StepResult::Waiting(waiting(message)));
