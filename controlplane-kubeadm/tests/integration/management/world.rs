@@ -208,9 +208,10 @@ impl World {
         self.condition_of(CONTROL_PLANES, "cp", type_)
     }
 
-    /// Waits until the function returns a value.
+    /// Waits until the function returns a value. The limit exceeds the longest backoff after
+    /// errors, which is 330 s with its jitter.
     pub async fn until<T>(&self, what: &str, find: impl Fn() -> Option<T>) -> T {
-        for _ in 0..300 {
+        for _ in 0..340 {
             if let Some(found) = find() {
                 return found;
             }
