@@ -250,14 +250,19 @@ impl Core {
         if is_waiting {
             return;
         }
-        let node = text(machine, "/status/nodeRef/name");
+        let mut node = text(machine, "/status/nodeRef/name").to_owned();
+        let id = text(machine, "/spec/providerID");
+        // Core looks once more for a Node that has registered around the time of the deletion.
+        if node.is_empty() && !id.is_empty() && self.workload.has_hosts() {
+            node = self.workload.find_node(id).unwrap_or_default();
+        }
         // Nodes of a deleted cluster are not deleted.
         let cluster = self.store.get(CLUSTER, text(machine, "/spec/clusterName"));
         let remains = cluster.is_some_and(|cluster| !is_deleting(&cluster));
         // Without a drain that waits for the cluster, the time limit for the Node ends the
         // deletion.
         let gives_up = annotations.is_some_and(|all| all.contains_key(EXCLUDE_DRAINING));
-        if remains && !node.is_empty() && !self.workload.delete_node(node) && !gives_up {
+        if remains && !node.is_empty() && !self.workload.delete_node(&node) && !gives_up {
             return;
         }
         self.store
