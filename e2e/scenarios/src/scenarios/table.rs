@@ -727,7 +727,7 @@ pub const SCENARIOS: &[Scenario] = &[
         ],
         variants: &[Variant {
             guests: Guests::Memory,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: all_clusters!(teams::run),
@@ -893,7 +893,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Memory,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: one_cluster!(rotation::moved_and_aborted),
