@@ -88,6 +88,10 @@ impl World {
             // The types of this project have only the fields that providers read.
             let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
             schema["properties"]["status"]["x-kubernetes-preserve-unknown-fields"] = json!(true);
+            // As in core's CRDs. Otherwise an apply would remove the conditions of others.
+            let conditions = &mut schema["properties"]["status"]["properties"]["conditions"];
+            conditions["x-kubernetes-list-type"] = json!("map");
+            conditions["x-kubernetes-list-map-keys"] = json!(["type"]);
         }
         let provider = controlplane_kubeadm::api::crds::definitions();
         let mut config = json!(kubeadm::api::v1beta2::KubeadmConfig::crd());
@@ -208,10 +212,9 @@ impl World {
         self.condition_of(CONTROL_PLANES, "cp", type_)
     }
 
-    /// Waits until the function returns a value. The limit exceeds the longest backoff after
-    /// errors, which is 330 s with its jitter.
+    /// Waits until the function returns a value.
     pub async fn until<T>(&self, what: &str, find: impl Fn() -> Option<T>) -> T {
-        for _ in 0..340 {
+        for _ in 0..300 {
             if let Some(found) = find() {
                 return found;
             }
