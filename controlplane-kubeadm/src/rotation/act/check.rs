@@ -156,7 +156,7 @@ impl RotationReconciler {
         if !failures.is_empty() {
             let message = format!(
                 "Checking again. Replace a machine that is still listed after some minutes, or \
-                 delete its Node if the machine is gone: {}",
+                 delete its Node if the machine was deleted: {}",
                 listed(&failures)
             );
             return Ok(StepResult::Waiting(waiting(message)));
