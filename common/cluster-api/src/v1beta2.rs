@@ -154,6 +154,7 @@ pub struct Topology {
 pub struct ClusterStatus {
     /// Conditions of the cluster.
     #[serde(default)]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Progress of the initial provisioning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -329,6 +330,7 @@ pub struct MachineTaint {
 pub struct MachineStatus {
     /// Conditions of the machine.
     #[serde(default)]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Progress of the initial provisioning.
     #[serde(default, skip_serializing_if = "Option::is_none")]

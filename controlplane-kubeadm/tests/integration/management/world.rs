@@ -88,10 +88,6 @@ impl World {
             // The types of this project have only the fields that providers read.
             let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
             schema["properties"]["status"]["x-kubernetes-preserve-unknown-fields"] = json!(true);
-            // As in core's CRDs. Otherwise an apply would remove the conditions of others.
-            let conditions = &mut schema["properties"]["status"]["properties"]["conditions"];
-            conditions["x-kubernetes-list-type"] = json!("map");
-            conditions["x-kubernetes-list-map-keys"] = json!(["type"]);
         }
         let provider = controlplane_kubeadm::api::crds::definitions();
         let mut config = json!(kubeadm::api::v1beta2::KubeadmConfig::crd());
