@@ -95,8 +95,7 @@ impl ControlPlaneReconciler {
                 .caches
                 .configs
                 .get(&ObjectKey::of(machine).with_name(&reference.name));
-            let status = config.as_ref().and_then(|config| config.status.as_ref());
-            status.is_some_and(|status| !status.data_secret_name.is_empty())
+            config.is_some_and(|config| config.is_data_secret_created())
         };
         bootstrap.data_secret_name.is_none() && !bootstrap.config_ref.as_ref().is_some_and(has_data)
     }

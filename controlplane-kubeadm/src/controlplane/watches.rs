@@ -270,9 +270,9 @@ fn waiting_machine(
     old: &KubeadmConfig,
     new: &KubeadmConfig,
 ) -> Option<Arc<Machine>> {
-    new.status
-        .as_ref()
-        .filter(|status| status.data_secret_name.is_empty() && old.status != new.status)?;
+    if new.status.is_none() || new.status == old.status || new.is_data_secret_created() {
+        return None;
+    }
     let machine = caches
         .machines
         .get(&machine_of_new_config(None, Some(new))?)?;

@@ -10,7 +10,7 @@ use rstest::rstest;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::world::{CONFIGS, CONTROL_PLANES, INFRASTRUCTURE, MACHINES, TEMPLATES, World};
+use super::world::{CLUSTERS, CONFIGS, CONTROL_PLANES, INFRASTRUCTURE, MACHINES, TEMPLATES, World};
 
 const DEPLOYMENTS: &str = "apps/v1/deployments";
 
@@ -249,6 +249,28 @@ async fn scales_up_without_further_reads_and_without_conflicts() {
     assert_eq!(count("list machines", false), 1);
     assert_eq!(count("patch kubeadmcontrolplanes", true), 0);
     assert_eq!(annotation(&world, CONTROL_PLANES, "cp", NEXT_MACHINE), None);
+}
+
+/// Core has not copied the name of the data to the Machine in either case.
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn polls_secrets_only_until_the_boot_data_exists(#[values(false, true)] exists: bool) {
+    let world = started(1);
+    let machines = world.run_machines(1).await;
+    let status = json!({"initialization": {"dataSecretCreated": exists}});
+    world.patch(CONFIGS, &machines[0], "status", json!({"status": status}));
+    let status = json!({"initialization": {"controlPlaneInitialized": true}});
+    world.patch(CLUSTERS, "c", "status", json!({"status": status}));
+    sleep(Duration::from_secs(120)).await;
+
+    world.requests.lock().clear();
+    sleep(Duration::from_secs(300)).await;
+    let requests = world.requests.lock();
+    let reads = requests
+        .iter()
+        .filter(|(request, _)| request == "get secrets");
+    // The hourly read of the cluster's Secrets may fall into this time.
+    assert_eq!(reads.count() < 10, exists, "{requests:?}");
 }
 
 /// That process may have created a Machine without recording its name, as the provider of Cluster
