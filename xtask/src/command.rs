@@ -109,7 +109,7 @@ pub fn output(command: &mut Command) -> Result<String> {
     })?;
     if !output.status.success() {
         bail!(
-            "`{shown}` ended with {}\n{}",
+            "`{shown}` ended with {}: {}",
             output.status,
             String::from_utf8_lossy(&output.stderr).trim_end()
         );
