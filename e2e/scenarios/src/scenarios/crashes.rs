@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use environment::{Environment, cluster::Shape, crash_points::CrashPoint, flavor, steps, wait};
 use xtask::progress::Progress;
 
@@ -17,7 +17,7 @@ use crate::{effects, invariants};
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Effects after which a restarted provider must wait, because the site may still create the
-/// volume. Only [`one_by_one`] crashes at them.
+/// volume. Only [`at_slow_effects`] crashes at them.
 const SLOW: &[&str] = &["disks-create", "vrm-create-volume"];
 
 /// Effects that scaling a control plane must reach.
@@ -88,20 +88,54 @@ pub async fn disarm_scaling(environment: &mut Environment) -> Result<()> {
     fail_if_any(expected.filter(|name| unreached.contains(name)))
 }
 
-/// Creates and deletes a cluster for each crash point, with only that crash.
-pub async fn one_by_one(
+/// Crashes alone at every third point in the life of a cluster, from the point `FIRST` on, so that
+/// three environments can share the work.
+pub async fn at_every_third_point<const FIRST: usize>(
     environment: &mut Environment,
-    shapes: &[Shape],
+    shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
-    for point in effects::crash_points() {
-        for shape in shapes {
-            let context = || format!("with a crash at {}", point.name());
-            run(environment, shape, &[point], progress)
-                .await
-                .with_context(context)?;
-        }
+    let excuses = excuses()?;
+    let points: Vec<_> = effects::crash_points()
+        .into_iter()
+        .filter(|point| !excuses.contains_key(point.effect))
+        .skip(FIRST)
+        .step_by(3)
+        .collect();
+    one_by_one(environment, shape, &points, progress).await
+}
+
+/// Crashes alone before and after each of the effects that the other scenarios leave out.
+pub async fn at_slow_effects(
+    environment: &mut Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    let points: Vec<_> = CrashPoint::of(SLOW.iter().copied()).collect();
+    one_by_one(environment, shape, &points, progress).await
+}
+
+/// Creates and deletes a cluster for each crash point, with only that crash. No later restart can
+/// then repair what the successor of the process has overlooked.
+async fn one_by_one(
+    environment: &mut Environment,
+    shape: &Shape,
+    points: &[CrashPoint],
+    progress: &Progress,
+) -> Result<()> {
+    let mut unreached = BTreeSet::new();
+    for (number, &point) in (1..).zip(points) {
+        let name = point.name();
+        progress.line(format!("    crash {number} of {}: {name}", points.len()));
+        let missed = run(environment, shape, &[point], progress).await;
+        unreached.extend(missed.with_context(|| format!("with a crash at {name}"))?);
     }
+    progress.line(format!("    not reached: {unreached:?}"));
+    // Some effects happen only after a delay, such as the one that another crash causes.
+    ensure!(
+        unreached.len() * 10 <= points.len(),
+        "more than a tenth of the crash points were not reached: {unreached:?}"
+    );
     Ok(())
 }
 

@@ -962,25 +962,63 @@ pub const SCENARIOS: &[Scenario] = &[
         function: |context| Box::pin(rotation::rollout(context)),
     },
     Scenario {
-        name: "killed at one effect per cluster",
+        name: "killed at one effect per cluster: part 1 of 3",
+        clusters: &[Cluster {
+            index: 47,
+            control_plane: 1,
+            workers: 1,
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::Soak,
+            needs: &[],
+        }],
+        function: one_cluster!(crashes::at_every_third_point::<0>),
+    },
+    Scenario {
+        name: "killed at one effect per cluster: part 2 of 3",
+        clusters: &[Cluster {
+            index: 48,
+            control_plane: 1,
+            workers: 1,
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::Soak,
+            needs: &[],
+        }],
+        function: one_cluster!(crashes::at_every_third_point::<1>),
+    },
+    Scenario {
+        name: "killed at one effect per cluster: part 3 of 3",
+        clusters: &[Cluster {
+            index: 49,
+            control_plane: 1,
+            workers: 1,
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::Soak,
+            needs: &[],
+        }],
+        function: one_cluster!(crashes::at_every_third_point::<2>),
+    },
+    Scenario {
+        name: "killed at one effect per cluster: the creation of a volume",
         clusters: &[Cluster {
             index: 8,
             control_plane: 1,
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Soak,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::Soak,
-                needs: &[],
-            },
-        ],
-        function: all_clusters!(crashes::one_by_one),
+        variants: &[Variant {
+            guests: Guests::Sandbox,
+            when: When::Soak,
+            needs: &[],
+        }],
+        function: one_cluster!(crashes::at_slow_effects),
     },
 ];
