@@ -55,18 +55,20 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         &format!("{}/kubernetes", registry.tls.host()),
     )
     .await?;
-    let listed = follow_outside(environment, &mut user, "--archive images.tar").await?;
+    follow_outside(environment, &mut user, "--archive images.tar").await?;
     user.follow(environment, "skopeo login").await?;
     let installed = user.follow(environment, "init list-images").await?;
-    let is_pushed = |image: &str| {
-        listed
-            .lines()
-            .any(|line| line.ends_with(&format!(" {image}")))
-    };
     ensure!(
-        installed.contains("cluster-api-controller") && installed.lines().all(is_pushed),
-        "not all were pushed"
+        installed.contains("cluster-api-controller") && installed.contains("@sha256:"),
+        "clusterctl installs {installed}"
     );
+    for image in installed.lines() {
+        ensure!(
+            image.starts_with(registry.tls.host()),
+            "{image} is not in the mirror"
+        );
+        check_pushed(environment, &user, image).await?;
+    }
 
     steps::apply_as_user(environment, &flavor::site_objects(shape, Flavor::Topology)?).await?;
     let manifest = user.dir.join(format!("{}.yaml", shape.name));
@@ -108,6 +110,18 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     )
     .await
     .map(drop)
+}
+
+/// Fails unless the registry has the image under its tag, with the digest that it names.
+async fn check_pushed(environment: &mut Environment, user: &User<'_>, image: &str) -> Result<()> {
+    let (tagged, digest) = image.split_once("@sha256:").unwrap_or((image, ""));
+    let inspect = format!(
+        "skopeo inspect --raw --cert-dir registry-ca docker://{tagged} > manifest\n\
+         sha256sum manifest"
+    );
+    let found = user.run(environment, &inspect).await?;
+    ensure!(found.starts_with(digest), "{image} has the digest {found}");
+    Ok(())
 }
 
 /// Runs a block of the manual without access to the management cluster.
