@@ -183,6 +183,8 @@ async fn import_images(
                 "--namespace=k8s.io",
                 "images",
                 "import",
+                // Without `--local`, an image that has a tag gets no name with its digest.
+                "--local",
                 "--digests",
                 "--base-name",
                 name,
