@@ -234,7 +234,7 @@ pub const SCENARIOS: &[Scenario] = &[
             },
             Variant {
                 guests: Guests::Sandbox,
-                when: When::Soak,
+                when: When::InTurn,
                 needs: &[],
             },
         ],
@@ -320,7 +320,7 @@ pub const SCENARIOS: &[Scenario] = &[
             },
             Variant {
                 guests: Guests::Sandbox,
-                when: When::Soak,
+                when: When::InTurn,
                 needs: &[],
             },
         ],
@@ -426,7 +426,7 @@ pub const SCENARIOS: &[Scenario] = &[
             },
             Variant {
                 guests: Guests::Sandbox,
-                when: When::Soak,
+                when: When::InTurn,
                 needs: &[],
             },
         ],
@@ -457,7 +457,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Sandbox,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: one_cluster!(external::etcd),
@@ -472,7 +472,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Sandbox,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: one_cluster!(external::certificate_authority),
@@ -508,7 +508,7 @@ pub const SCENARIOS: &[Scenario] = &[
             },
             Variant {
                 guests: Guests::Sandbox,
-                when: When::Soak,
+                when: When::InTurn,
                 needs: &[],
             },
         ],
@@ -530,7 +530,7 @@ pub const SCENARIOS: &[Scenario] = &[
             },
             Variant {
                 guests: Guests::Sandbox,
-                when: When::Soak,
+                when: When::InTurn,
                 needs: &[],
             },
         ],
@@ -626,7 +626,7 @@ pub const SCENARIOS: &[Scenario] = &[
         clusters: &[],
         variants: &[Variant {
             guests: Guests::Sandbox,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: |context| Box::pin(first_cluster::run(context.environment, context.progress)),
@@ -657,7 +657,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Sandbox,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: all_clusters!(virtual_address::run),
