@@ -4,10 +4,11 @@
 use std::{
     path::{Path, PathBuf},
     process::Command,
+    sync::OnceLock,
     thread,
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 pub use xtask::toolchain::Build;
 use xtask::{
     command, host, packages, paths,
@@ -28,7 +29,8 @@ pub const BINARIES: &[&str] = &[
 pub struct Prepared {
     toolchain: PathBuf,
     binaries: PathBuf,
-    images: PathBuf,
+    /// The guest image of this run. Another run, such as a demo, can make another one the default.
+    image: OnceLock<PathBuf>,
 }
 
 impl Prepared {
@@ -37,7 +39,7 @@ impl Prepared {
         Self {
             toolchain,
             binaries: binaries(build),
-            images: images(),
+            image: OnceLock::new(),
         }
     }
 
@@ -57,11 +59,16 @@ impl Prepared {
             .args(["image", "build", "--toolchain-bin"])
             .arg(&self.toolchain)
             .arg("--cache")
-            .arg(&self.images);
+            .arg(images());
         if let Some(dir) = other_kubernetes {
             build.arg("--other-kubernetes").arg(dir);
         }
-        command::run(&mut build, &stage)?;
+        let printed = command::run_for_output(&mut build, &stage)?;
+        let image = printed
+            .lines()
+            .last()
+            .context("the simulator named no guest image")?;
+        self.image.get_or_init(|| image.into());
         stage.done("");
         Ok(())
     }
@@ -71,20 +78,20 @@ impl Prepared {
     pub fn add_image(&self, name: &str) -> Command {
         let mut add = Command::new(self.binaries.join("basalt-dcs-simulator"));
         add.args(["image", "add", name, "--cache"])
-            .arg(&self.images);
+            .arg(self.images());
         add
     }
 
     /// Returns a command that serves the container images of the guests, and prints its URL.
     pub fn registry(&self) -> Command {
         let mut serve = Command::new(self.binaries.join("basalt-dcs-simulator"));
-        serve.args(["image", "serve", "--cache"]).arg(&self.images);
+        serve.args(["image", "serve", "--cache"]).arg(self.images());
         serve
     }
 
-    /// Returns the directory of the guest images.
-    pub fn images(&self) -> &Path {
-        &self.images
+    /// Returns the directory of the guest image that this run has built, or else their cache.
+    pub fn images(&self) -> PathBuf {
+        self.image.get().cloned().unwrap_or_else(images)
     }
 
     /// Returns the path of a third-party binary.
@@ -102,7 +109,7 @@ impl Prepared {
         let mut command = Command::new(self.binaries.join(program));
         command.arg("--toolchain").arg(&self.toolchain);
         command.arg("--binaries").arg(&self.binaries);
-        command.arg("--images").arg(&self.images);
+        command.arg("--images").arg(self.images());
         command
     }
 }
