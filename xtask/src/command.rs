@@ -92,8 +92,10 @@ pub fn run_for_output(command: &mut Command, stage: &Stage) -> Result<String> {
         .with_context(|| format!("cannot wait for `{shown}`"))?;
     if !status.success() {
         let tail = kept.len().saturating_sub(KEPT_LINES);
+        // Summaries show only the first line of an error.
+        let last_line = kept.last().map_or("", |line| line.trim());
         bail!(
-            "`{shown}` ended with {status}\n{}\n{}",
+            "`{shown}` ended with {status}: {last_line}\n{}\n{}",
             out.trim_end(),
             kept[tail..].join("\n")
         );
