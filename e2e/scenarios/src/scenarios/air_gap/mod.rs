@@ -129,7 +129,7 @@ async fn follow_outside(
     environment: &mut Environment,
     user: &mut User<'_>,
     text: &str,
-) -> Result<String> {
+) -> Result<()> {
     fs::write(
         user.dir.join("no-cluster"),
         "{apiVersion: v1, kind: Config, current-context: none}",
@@ -137,7 +137,7 @@ async fn follow_outside(
     user.variables.insert("KUBECONFIG", "no-cluster".to_owned());
     let output = user.follow(environment, text).await;
     user.variables.remove("KUBECONFIG");
-    output
+    output.map(drop)
 }
 
 /// Returns what the user replaces in the page: names, addresses, versions and numbers of machines.
