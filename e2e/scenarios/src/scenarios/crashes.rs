@@ -127,7 +127,12 @@ async fn one_by_one(
     for (number, &point) in (1..).zip(points) {
         let name = point.name();
         progress.line(format!("    crash {number} of {}: {name}", points.len()));
-        let missed = run(environment, shape, &[point], progress).await;
+        // Under a name that it knows, core would first have to lose its old connection.
+        let shape = Shape {
+            name: format!("{}n{number}", shape.name),
+            ..shape.clone()
+        };
+        let missed = run(environment, &shape, &[point], progress).await;
         unreached.extend(missed.with_context(|| format!("with a crash at {name}"))?);
     }
     progress.line(format!("    not reached: {unreached:?}"));
