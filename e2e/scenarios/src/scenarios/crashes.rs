@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use environment::{Environment, cluster::Shape, crash_points::CrashPoint, flavor, steps, wait};
 use xtask::progress::Progress;
 
@@ -19,6 +19,10 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 /// Effects after which a restarted provider must wait, because the site may still create the
 /// volume. Only [`at_slow_effects`] crashes at them.
 const SLOW: &[&str] = &["disks-create", "vrm-create-volume"];
+
+/// Effects that a process skips as long as it remembers their result, so that they need an earlier
+/// crash.
+const AFTER_RESTART: &[&str] = &["sync-machine", "vrm-login"];
 
 /// Effects that scaling a control plane must reach.
 const SCALING: &[&str] = &["cluster-put-rule", "remove-etcd-member", "vrm-change-rule"];
@@ -99,6 +103,7 @@ pub async fn at_every_third_point<const FIRST: usize>(
     let points: Vec<_> = effects::crash_points()
         .into_iter()
         .filter(|point| !excuses.contains_key(point.effect))
+        .filter(|point| !AFTER_RESTART.contains(&point.effect))
         .skip(FIRST)
         .step_by(3)
         .collect();
@@ -135,13 +140,7 @@ async fn one_by_one(
         let missed = run(environment, &shape, &[point], progress).await;
         unreached.extend(missed.with_context(|| format!("with a crash at {name}"))?);
     }
-    progress.line(format!("    not reached: {unreached:?}"));
-    // Some effects happen only after a delay, such as the one that another crash causes.
-    ensure!(
-        unreached.len() * 10 <= points.len(),
-        "more than a tenth of the crash points were not reached: {unreached:?}"
-    );
-    Ok(())
+    fail_if_any(unreached.into_iter())
 }
 
 /// Creates and deletes a cluster with crashes. An IPAM provider assigns the address of its control
