@@ -119,8 +119,8 @@ pub fn build_test_programs(
     architecture: Architecture,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    let arguments = ["--workspace", "--config=profile.dev.strip=true"];
-    Ok(build(names, &arguments, architecture, progress)?.join("debug"))
+    let arguments = ["--workspace", "--profile=demo"];
+    Ok(build(names, &arguments, architecture, progress)?.join("demo"))
 }
 
 fn build(
