@@ -833,7 +833,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Sandbox,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[Need::Backup, Need::Minio],
         }],
         function: one_cluster!(recovery::take_over),
@@ -940,7 +940,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Sandbox,
-            when: When::Soak,
+            when: When::InTurn,
             needs: &[],
         }],
         function: |context| Box::pin(rotation::rollout(context)),
