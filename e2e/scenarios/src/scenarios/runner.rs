@@ -11,7 +11,7 @@ use environment::{
     Environment, Inputs, Setup, SiteSetup, cluster::Shape, inventory, network::Network, site,
     steps, versions, vm_template,
 };
-use xtask::{fleet::name, progress::Progress};
+use xtask::{fleet::name, packages, progress::Progress};
 
 use super::{
     earlier_releases, manual,
@@ -35,7 +35,7 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     let mut running = Vec::new();
     let mut skipped = Vec::new();
     for selected in select(options) {
-        match selected.reason_to_skip(options) {
+        match selected.reason_to_skip(options, |program| packages::find(program).is_some()) {
             Some(reason) => skipped.push((selected.scenario, reason)),
             None => running.push(selected.scenario),
         }

@@ -1,7 +1,6 @@
 //! Decides which scenarios run, and which are skipped.
 
 use environment::network::Guests;
-use xtask::packages;
 
 use super::{
     options::Options,
@@ -61,13 +60,19 @@ impl Selected {
         }
     }
 
-    /// Returns why the scenario is skipped, if it is.
-    pub fn reason_to_skip(&self, options: &Options) -> Option<String> {
-        let mut programs = self.variant.needs.iter().filter_map(|need| need.program());
-        if let Some(missing) = programs.find(|program| packages::find(program).is_none()) {
-            return Some(format!("{missing} is not installed"));
+    /// Returns why the scenario is skipped, if it is. A missing program counts only for a scenario
+    /// that would run, because the programs of the others are not installed.
+    pub fn reason_to_skip(
+        &self,
+        options: &Options,
+        is_installed: impl Fn(&str) -> bool,
+    ) -> Option<String> {
+        if self.is_too_slow(options) {
+            return Some("--soak".to_owned());
         }
-        self.is_too_slow(options).then(|| "--soak".to_owned())
+        let mut programs = self.variant.needs.iter().filter_map(|need| need.program());
+        let missing = programs.find(|program| !is_installed(program))?;
+        Some(format!("{missing} is not installed"))
     }
 }
 
@@ -116,6 +121,20 @@ mod tests {
         }
         assert!(!short.is_empty());
         assert_eq!(taken, short);
+    }
+
+    #[test]
+    fn only_a_scenario_that_would_run_misses_a_program() {
+        let reason_without_skopeo = |command: &str| {
+            let options = Cli::try_parse_from(command.split(' ')).unwrap().options;
+            select(&options)[0].reason_to_skip(&options, |program| program != "skopeo")
+        };
+        let air_gap = "run --guests sandbox --filter internet";
+        assert_eq!(reason_without_skopeo(air_gap).unwrap(), "--soak");
+        assert_eq!(
+            reason_without_skopeo(&format!("{air_gap} --soak")).unwrap(),
+            "skopeo is not installed"
+        );
     }
 
     #[test]
