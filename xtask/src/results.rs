@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 /// Name of the check that follows a complete run of the scenarios with memory guests.
 pub const CHECK_OF_RIGHTS: &str = "providers use all their rights, and need no others";
 
+/// Environment variable with a regular expression that selects a part of Kubernetes' own tests.
+pub const CONFORMANCE_FOCUS: &str = "BASALT_CONFORMANCE_FOCUS";
+
 /// How a scenario, or a group of other tests, has ended.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Outcome {

@@ -1,15 +1,15 @@
 //! `cargo xtask test --all`: runs each test that has no result yet, and prints all results.
 
-use std::{fs, process::ExitCode};
+use std::{env, fs, process::ExitCode};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 use xtask::{
     command::{self, git},
     fleet::name,
     paths,
     progress::Progress,
-    results::CHECK_OF_RIGHTS,
+    results::{CHECK_OF_RIGHTS, CONFORMANCE_FOCUS},
 };
 
 use super::{
@@ -25,6 +25,10 @@ use crate::{Guests, environment::Prepared};
 
 /// Runs the tiers one after another, so that no scenario fails because another tier takes the CPU.
 pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
+    ensure!(
+        env::var_os(CONFORMANCE_FOCUS).is_none(),
+        "unset {CONFORMANCE_FOCUS}, or use --soak: --all records only whole scenarios"
+    );
     let state = state_of_code()?;
     let directory = paths::target().join("test-results");
     let open = || Journal::open(&directory, &state, options.keep_older);

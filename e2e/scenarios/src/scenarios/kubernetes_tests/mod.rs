@@ -17,16 +17,13 @@ use parking_lot::Mutex;
 use regex::Regex;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
-use xtask::{paths, progress::Progress};
+use xtask::{paths, progress::Progress, results::CONFORMANCE_FOCUS};
 
 use self::{
     results::Results,
     suite::{Outcome, Suite},
 };
 use crate::invariants;
-
-/// Environment variable with a regular expression for the names of the tests to run.
-const FOCUS: &str = "BASALT_CONFORMANCE_FOCUS";
 
 /// How a group of tests runs. Results are saved after each part.
 struct Group {
@@ -80,7 +77,8 @@ impl Lists {
 /// Creates a cluster from the default template, and runs the conformance tests that have not passed
 /// yet.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let focus = Regex::new(&env::var(FOCUS).unwrap_or_default()).context(FOCUS)?;
+    let focus = env::var(CONFORMANCE_FOCUS).unwrap_or_default();
+    let focus = Regex::new(&focus).context(CONFORMANCE_FOCUS)?;
     let results = Mutex::new(Results::open(results_file(shape)?)?);
     create(environment, shape, progress).await?;
 
