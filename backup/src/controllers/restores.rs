@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
-    conditions::{ConditionUpdate, Status},
+    conditions::{self, ConditionUpdate, Status},
     v1beta2::Machine,
 };
 use kube::ResourceExt;
@@ -227,7 +227,8 @@ impl RestoreReconciler {
                     "Cluster {cluster} has no EtcdBackup, which names the store and the key"
                 ))
             })?;
-        let mut source = restore.source().unwrap_or_default();
+        let mut recorded = restore.source();
+        let mut source = recorded.clone().unwrap_or_default();
         let update = match (task, machine) {
             (Task::ListNewWorkers, _) => {
                 let (_, contents) = self.open(restore, &backup).await?;
@@ -235,10 +236,18 @@ impl RestoreReconciler {
                 done(VERIFIED)
             }
             (Task::Verify, _) => {
-                let (store, contents) = self.open(restore, &backup).await?;
                 let objects = objects::collect(context.writer.client(), &backup).await?;
                 let keys = Some(fingerprints(Objects(&objects)));
-                if source.keys != keys {
+                let has_new_keys = source.keys != keys;
+                // The Machine of a confirmed plan gets these keys even if the verification fails.
+                if has_new_keys && let Some(recorded) = &mut recorded {
+                    recorded.keys.clone_from(&keys);
+                    self.record(restore, recorded).await?;
+                }
+                let (store, contents) = self.open(restore, &backup).await?;
+                let has_failed = conditions::get(restore.conditions(), SNAPSHOT_READY)
+                    .is_some_and(|ready| ready.status == "False");
+                if has_new_keys || has_failed {
                     let verify = async |_| {
                         self.verify(&backup, &store, &contents, Objects(&objects))
                             .await
@@ -269,7 +278,7 @@ impl RestoreReconciler {
             }
             (Task::Load, Some(machine)) => self.load(restore, &backup, machine).await?,
         };
-        if restore.source().as_ref() != Some(&source) {
+        if recorded.as_ref() != Some(&source) {
             self.record(restore, &source).await?;
         }
         Ok(update)
@@ -440,7 +449,10 @@ impl RestoreReconciler {
                     revision,
                 };
                 work.prepare(&store, &contents, Objects(&objects), new)
-                    .await
+                    .await?;
+                // A file that an earlier verification has missed is back.
+                context.catalog.record(backup, contents.time, &Ok(()));
+                Ok(())
             };
             self.attempt(restore, "Preparing the data", prepare).await?;
         }

@@ -52,6 +52,15 @@ fn passes_some_worlds(#[case] name: &str) {
     );
 }
 
+/// In this world, a rotation changes the keys after the plan, and the snapshot is then lost.
+#[test]
+fn a_restore_reports_a_lost_snapshot_although_the_keys_have_changed() {
+    let run = one(scenario("operations"), 100, Some(&BTreeSet::new()));
+    assert_eq!(run.violation, None);
+    let mut lines = run.entries.iter().map(ToString::to_string);
+    assert!(lines.any(|line| line.ends_with("cures → LostFiles")));
+}
+
 #[test]
 fn frees_memory_of_finished_world() {
     static JOURNAL: Mutex<Weak<Journal>> = Mutex::new(Weak::new());
