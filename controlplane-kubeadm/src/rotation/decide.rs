@@ -7,7 +7,7 @@ use operations::{
     rotation::{Credential, CredentialRotationSpec, Stage, Step},
 };
 
-use super::report::{Reason, Report, blocked, waiting};
+use super::report::{Reason, Report, blocked, refused, waiting};
 use crate::{
     controlplane::join_names,
     credentials::{Change, OVERWRITE, Secrets, record::Record},
@@ -146,7 +146,7 @@ pub fn held(rotation: &CredentialRotation, obstacle: String) -> Report {
 
 pub fn next(facts: &Facts) -> Action {
     let spec = &facts.spec;
-    let refuse = |message: String| Action::Wait(blocked(message));
+    let refuse = |message: String| Action::Wait(refused(message));
     match &facts.record {
         Some(running) if running.step != Step::Done => guarded(facts, running),
         Some(ended) if is_meant(ended, spec) => {
@@ -174,9 +174,13 @@ pub fn next(facts: &Facts) -> Action {
         }
         _ => match Operation::Trust.obstacle(&facts.running) {
             Some((Operation::Restore | Operation::Repair, _)) => waiting_for_restore(),
-            Some((_, reason)) => refuse(format!(
-                "The rotation waits, because {reason}: see `kubectl basalt why`"
-            )),
+            Some((_, reason)) => {
+                let cause = format!("The rotation waits, because {reason}");
+                Action::Wait(blocked(match &facts.stall {
+                    Some(stall) => format!("{cause}. {stall}"),
+                    None => format!("{cause}: see `kubectl basalt why`"),
+                }))
+            }
             None => Action::Start,
         },
     }

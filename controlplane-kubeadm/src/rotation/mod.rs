@@ -114,7 +114,7 @@ impl RotationReconciler {
         let hold = async |report: Report| {
             self.write_status(rotation, None, &report)
                 .await
-                .map(|()| next_reconcile(report.reason))
+                .map(|()| next_reconcile(&report))
         };
         let (cluster, control_plane) = match self.cluster(rotation) {
             Ok(found) => found,
@@ -151,12 +151,15 @@ impl RotationReconciler {
         let report = observed.facts.escalated(report);
         self.write_status(rotation, Some(&observed.facts), &report)
             .await?;
-        Ok(next_reconcile(report.reason))
+        Ok(next_reconcile(&report))
     }
 }
 
-fn next_reconcile(reported: Reason) -> Outcome {
-    match reported {
+fn next_reconcile(report: &Report) -> Outcome {
+    if report.needs_new_spec {
+        return Outcome::AwaitChange;
+    }
+    match report.reason {
         Reason::InProgress => Outcome::Requeue(POLL),
         Reason::Blocked | Reason::CredentialsWrong => Outcome::Requeue(RETRY),
         Reason::TargetReached => Outcome::Requeue(GUARD),

@@ -17,6 +17,8 @@ pub enum Reason {
 pub struct Report {
     pub reason: Reason,
     pub message: String,
+    /// Whether only a change of the spec helps, so that polling would be useless.
+    pub needs_new_spec: bool,
 }
 
 impl Reason {
@@ -42,6 +44,7 @@ impl Reason {
         Report {
             reason: self,
             message: message.into(),
+            needs_new_spec: false,
         }
     }
 }
@@ -54,4 +57,12 @@ pub fn waiting(message: impl Into<String>) -> Report {
 /// Reports what a person must do.
 pub fn blocked(message: impl Into<String>) -> Report {
     Reason::Blocked.because(message)
+}
+
+/// Reports why the spec starts no rotation.
+pub fn refused(message: impl Into<String>) -> Report {
+    Report {
+        needs_new_spec: true,
+        ..blocked(message)
+    }
 }

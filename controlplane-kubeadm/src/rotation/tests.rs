@@ -10,7 +10,7 @@ use operations::{
 
 use super::{
     decide::{Action, Facts, MachineFact, held, next},
-    report::Reason,
+    report::{Reason, Report},
 };
 use crate::credentials::{Change, Secrets, record::Record};
 
@@ -346,10 +346,43 @@ fn never_passes_the_target_and_starts_only_with_a_higher_serial() {
     assert_eq!(reason_of(&rolling_out), Reason::Blocked);
 }
 
-/// Returns the reason of a decision that must be to wait.
+#[test]
+fn polls_before_its_start_only_for_what_can_end_by_itself() {
+    let is_polled = |facts: &Facts| {
+        matches!(
+            super::next_reconcile(&report_of(facts)),
+            manager::Outcome::Requeue(_)
+        )
+    };
+    let mut facts = World::new(Stage::Drop).facts();
+    facts.running = vec![Operation::Rollout];
+    assert!(is_polled(&facts));
+    facts.spec.abort = Some(true);
+    assert!(!is_polled(&facts));
+
+    let mut with_used_serial = World::new(Stage::Drop);
+    with_used_serial.run();
+    with_used_serial.spec.credentials = [Credential::EtcdCA].into();
+    assert_eq!(reason_of(&with_used_serial.facts()), Reason::Blocked);
+    assert!(!is_polled(&with_used_serial.facts()));
+}
+
+#[test]
+fn names_the_cure_for_a_stalled_control_plane_before_its_start() {
+    let mut facts = World::new(Stage::Drop).facts();
+    facts.running = vec![Operation::Rollout];
+    facts.stall = Some("The cure".to_owned());
+    assert!(report_of(&facts).message.ends_with(". The cure"));
+}
+
 fn reason_of(facts: &Facts) -> Reason {
+    report_of(facts).reason
+}
+
+/// Returns the report of a decision that must be to wait.
+fn report_of(facts: &Facts) -> Report {
     match next(facts) {
-        Action::Wait(report) => report.reason,
+        Action::Wait(report) => report,
         other => panic!("the rotation does not wait: {other:?}"),
     }
 }

@@ -288,7 +288,10 @@ mod tests {
                 object: "Secret n/s".into(),
                 error: rewrite_object(&api, "s").await.unwrap(),
             };
-            let StepResult::Waiting(Report { reason, message }) = remainder(1, &[attempt]) else {
+            let StepResult::Waiting(Report {
+                reason, message, ..
+            }) = remainder(1, &[attempt])
+            else {
                 panic!("an object is left")
             };
             assert!(
