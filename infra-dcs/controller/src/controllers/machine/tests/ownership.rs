@@ -173,6 +173,16 @@ fn records_what_the_mark_shows() {
 }
 
 #[test]
+fn keeps_the_condition_of_the_boot_medium_during_a_dispute() {
+    let mut fixture = with_rival(contested());
+    let paused = ConditionUpdate::new("Paused", false, "NotPaused", "");
+    let detached = [ConditionUpdate::new_true("CDROMDetached", "Detached")];
+    let before = status::status(&fixture.machine, &fixture.record, paused, &detached, now());
+    fixture.machine.status = Some(before);
+    assert!(fixture.plan().conditions.contains(&detached[0]));
+}
+
+#[test]
 fn keeps_a_disputed_machine_ready_and_reports_no_copy_as_provisioned() {
     let status = |fixture: Fixture| {
         let paused = ConditionUpdate::new("Paused", false, "NotPaused", "");
