@@ -9,11 +9,11 @@ use cluster_api::{
     owner, paused,
     v1beta2::{Cluster, GROUP as CORE},
 };
-use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{ResourceExt, api::ListParams};
 use manager::{
     Enqueuer, Informer, Manager, ObjectKey, Outcome, ReconcileError, Reconciler, Writer,
+    bounded_cache::{BoundedCache, MAX_OBJECTS},
     clock::Clock,
     fault,
     rechecks::{HOURLY, Rechecks, has_new_spec},
@@ -45,7 +45,7 @@ pub(crate) const PROTECTED: &str = "infrastructure.cluster.x-k8s.io/dcs-credenti
 /// Maximum length of a cluster's name in a finalizer.
 const NAME_LIMIT: usize = 63;
 /// Time within which a cluster is deleted after its Secret if both are deleted by the same command.
-const DELETION_WINDOW: SignedDuration = SignedDuration::from_secs(20);
+const DELETION_WINDOW: Duration = Duration::from_secs(20);
 
 /// Reconciles the Secrets of `DCSCluster`s.
 pub struct SecretReconciler {
@@ -53,6 +53,8 @@ pub struct SecretReconciler {
     secrets: ProtectedSecrets,
     rechecks: Rechecks,
     clock: Arc<dyn Clock>,
+    /// When each Secret, by UID, was first seen deleted.
+    deletions: BoundedCache<String, Duration>,
 }
 
 impl SecretReconciler {
@@ -63,6 +65,7 @@ impl SecretReconciler {
             secrets: ProtectedSecrets::new(manager, caches),
             rechecks: manager.rechecks(&caches.clusters),
             clock: manager.clock(),
+            deletions: BoundedCache::new(MAX_OBJECTS),
         }
     }
 
@@ -132,12 +135,12 @@ impl SecretReconciler {
         let Some(secret) = secret else {
             return Ok(None);
         };
-        if let Some(deleted) = &secret.metadata.deletion_timestamp {
+        if secret.metadata.deletion_timestamp.is_some() {
             // If the cluster is not deleted shortly after its Secret, the user is replacing the
             // Secret.
-            let left = DELETION_WINDOW.saturating_sub(self.clock.now().duration_since(deleted.0));
-            if left.is_positive() {
-                return Ok(Some(left.unsigned_abs()));
+            let left = DELETION_WINDOW.saturating_sub(self.time_since_deletion(&secret));
+            if !left.is_zero() {
+                return Ok(Some(left));
             }
             // The release cannot be undone, so read the cluster from the API server: the cache may
             // be outdated.
@@ -167,6 +170,16 @@ impl SecretReconciler {
                 .await?;
         }
         Ok(None)
+    }
+
+    /// Counts from when this process first saw the deletion. The timestamp in the Secret is from
+    /// the clock of the API server, which can differ by more than [`DELETION_WINDOW`].
+    fn time_since_deletion(&self, secret: &Secret) -> Duration {
+        let uid = secret.uid().unwrap_or_default();
+        let now = self.clock.monotonic();
+        let first_seen = self.deletions.get(&uid).unwrap_or(now);
+        self.deletions.insert(uid, first_seen);
+        now.saturating_sub(first_seen)
     }
 
     async fn record_protected(

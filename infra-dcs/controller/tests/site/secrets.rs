@@ -10,16 +10,15 @@ use tokio::time::sleep;
 
 use super::world::World;
 
-#[tokio::test(start_paused = true)]
-async fn protects_credentials_that_replace_a_deleted_secret() {
-    let world = World::new();
-    world.start();
-    let protected = || {
-        world
-            .get::<Secret>("login")
-            .filter(|secret| !secret.finalizers().is_empty())
-    };
-    let first = world.until("protected", protected).await;
+fn protected(world: &World) -> Option<Secret> {
+    world
+        .get::<Secret>("login")
+        .filter(|secret| !secret.finalizers().is_empty())
+}
+
+/// Deletes the protected Secret, lets the provider notice that, and returns the Secret.
+async fn delete_credentials(world: &World) -> Secret {
+    let secret = world.until("protected", || protected(world)).await;
     sleep(Duration::from_secs(60)).await;
     world.delete::<Secret>("login");
     // With a new spec, the provider reads the Secret and finds it deleted.
@@ -27,9 +26,29 @@ async fn protects_credentials_that_replace_a_deleted_secret() {
         "c",
         json!({"spec": {"controlPlaneLoadBalancer": {"port": 6444}}}),
     );
+    secret
+}
+
+#[tokio::test(start_paused = true)]
+async fn protects_credentials_that_replace_a_deleted_secret() {
+    let world = World::new();
+    world.start();
+    let first = delete_credentials(&world).await;
     sleep(Duration::from_secs(5)).await;
     world.change::<Secret>("login", json!({"metadata": {"finalizers": null}}));
     world.create::<Secret>(json!({"metadata": {"name": "login"}, "data": first.data}));
     sleep(Duration::from_secs(30)).await;
-    assert!(protected().is_some());
+    assert!(protected(&world).is_some());
+}
+
+/// The provider's wall clock stands still in this test.
+#[tokio::test(start_paused = true)]
+async fn keeps_deleted_credentials_for_20_seconds_whatever_the_wall_clock_shows() {
+    let world = World::new();
+    world.start();
+    delete_credentials(&world).await;
+    sleep(Duration::from_secs(15)).await;
+    assert!(protected(&world).is_some());
+    sleep(Duration::from_secs(15)).await;
+    assert!(world.get::<Secret>("login").is_none());
 }
