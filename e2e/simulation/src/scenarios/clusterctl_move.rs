@@ -83,8 +83,14 @@ pub(super) async fn attempt(world: &World, random: &SeededRandom) -> bool {
     tokio::join!(world.pause(PAUSE), recreate).1
 }
 
+/// `clusterctl` refuses a move while an object is being deleted.
+pub(super) fn is_possible(user: &Store, kinds: &[Kind]) -> bool {
+    let mut objects = kinds.iter().flat_map(|kind| user.list(*kind));
+    !objects.any(|object| is_deleting(&object))
+}
+
 /// Removes the finalizers of all objects, deletes them, and creates them with new UIDs and without
-/// status. Does nothing if an object is being deleted, because `clusterctl` refuses that.
+/// status. Does nothing unless the move [`is_possible`].
 async fn recreate(user: &Store, order: &[Kind], random: &SeededRandom, keeps_owners: bool) {
     let of_kind = |kind: Kind| {
         user.list(kind)
@@ -92,7 +98,7 @@ async fn recreate(user: &Store, order: &[Kind], random: &SeededRandom, keeps_own
             .map(move |object| (kind, object))
     };
     let objects: Vec<_> = order.iter().copied().flat_map(of_kind).collect();
-    if objects.iter().any(|(_, object)| is_deleting(object)) {
+    if !is_possible(user, order) {
         return;
     }
     // The models of the other providers ignore pauses, so their objects move at once.

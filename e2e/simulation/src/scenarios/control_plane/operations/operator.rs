@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::{Story, requests::annotation, troubles::Trouble};
 use crate::{
     journal::Done,
-    kinds::{KUBEADM_CONTROL_PLANE, MACHINE, RESTORE, ROTATION, SECRET, SIM_MACHINE},
+    kinds::{KUBEADM_CONTROL_PLANE, MACHINE, NODE, RESTORE, ROTATION, SECRET, SIM_MACHINE},
     models::{deployment::is_worker, infrastructure::FAILED_HOST},
     scenarios::user::User,
     store::{is_deleting, items, text},
@@ -146,6 +146,16 @@ impl Story<'_> {
             for name in self.failed_hosts() {
                 user.merge(MACHINE, &name, annotation(ASSUMED_OFF, ""));
                 self.world.workload.delete_node(&name);
+            }
+        }
+        // Core can miss a Node that registers while its Machine is being deleted.
+        if messages.contains("delete its Node if the machine was deleted") {
+            for node in self.world.workload.store().within("").list(NODE) {
+                let name = text(&node, "/metadata/name");
+                if messages.contains(&format!("Node {name} ")) && user.get(MACHINE, name).is_none()
+                {
+                    self.world.workload.delete_node(name);
+                }
             }
         }
         for machine in user
