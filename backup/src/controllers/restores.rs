@@ -245,8 +245,7 @@ impl RestoreReconciler {
                     self.record(restore, recorded).await?;
                 }
                 let (store, contents) = self.open(restore, &backup).await?;
-                let has_failed = conditions::get(restore.conditions(), SNAPSHOT_READY)
-                    .is_some_and(|ready| ready.status == "False");
+                let has_failed = conditions::is_false(restore.conditions(), SNAPSHOT_READY);
                 if has_new_keys || has_failed {
                     let verify = async |_| {
                         self.verify(&backup, &store, &contents, Objects(&objects))
