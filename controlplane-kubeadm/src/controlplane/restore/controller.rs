@@ -85,6 +85,16 @@ fn obstacle(
     Some(format!("Cluster {name} {state}"))
 }
 
+/// Returns whether a restore loses its finalizer here. With an obstacle, which may be a pause, only
+/// a deletion changes the object.
+fn is_released(restore: &EtcdRestore, has_obstacle: bool) -> bool {
+    if has_obstacle {
+        restore.metadata.deletion_timestamp.is_some()
+    } else {
+        !restore.is_running()
+    }
+}
+
 impl Reconciler for RestoreReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
         let Some(restore) = self.caches.restores.get(key) else {
@@ -100,7 +110,7 @@ impl Reconciler for RestoreReconciler {
         {
             return Ok(Outcome::AwaitChange);
         }
-        if !restore.is_running() || is_deleted && obstacle.is_some() {
+        if is_released(&restore, obstacle.is_some()) {
             act::release_restore(&self.writer, &restore).await?;
         }
         let decision = match (restore.progress(), obstacle) {
@@ -112,5 +122,25 @@ impl Reconciler for RestoreReconciler {
         };
         act::write_restore_status(&self.writer, &restore, &decision, self.clock.now()).await?;
         Ok(Outcome::AwaitChange)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_restore_in_a_paused_cluster_keeps_its_finalizer_until_it_is_deleted() {
+        let restore = |metadata: Value| {
+            let restore = json!({"metadata": metadata, "spec": {"clusterName": "c"}});
+            serde_json::from_value(restore).unwrap()
+        };
+        let idle = restore(json!({}));
+        assert!(is_released(&idle, false));
+        assert!(!is_released(&idle, true));
+        let deleted = restore(json!({"deletionTimestamp": "2027-01-31T03:00:00Z"}));
+        assert!(is_released(&deleted, true));
     }
 }
