@@ -246,20 +246,12 @@ fn not_owned(facts: &Facts<'_>, reason: &str, message: String) -> Decision {
     )
 }
 
-/// Keeps a provisioned machine ready: its VM runs as before, and its boot medium stays as it is.
+/// Keeps a provisioned machine ready: its VM runs as before.
 fn with_provisioned(facts: &Facts<'_>, mut decision: Decision) -> Decision {
     if let Decision::Plan(plan) = &mut decision
         && facts.is_provisioned()
     {
         plan.conditions.push(super::conditions::provisioned());
-        let of_medium = [condition_types::DETACHED, condition_types::MEDIA_DELETED];
-        let existing = facts
-            .machine
-            .status
-            .iter()
-            .flat_map(|status| &status.conditions);
-        let kept = existing.filter(|condition| of_medium.contains(&condition.type_.as_str()));
-        plan.conditions.extend(kept.map(Into::into));
     }
     decision
 }

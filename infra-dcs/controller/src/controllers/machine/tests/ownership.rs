@@ -172,14 +172,28 @@ fn records_what_the_mark_shows() {
     );
 }
 
-#[test]
-fn keeps_the_condition_of_the_boot_medium_during_a_dispute() {
-    let mut fixture = with_rival(contested());
-    let paused = ConditionUpdate::new("Paused", false, "NotPaused", "");
-    let detached = [ConditionUpdate::new_true("CDROMDetached", "Detached")];
-    let before = status::status(&fixture.machine, &fixture.record, paused, &detached, now());
-    fixture.machine.status = Some(before);
-    assert!(fixture.plan().conditions.contains(&detached[0]));
+#[rstest]
+#[case::disputed(with_rival(contested()))]
+#[case::migrating(with_vm(Fixture::running(), |vm| vm.state_text = "migrating".into()))]
+#[case::not_found(Fixture::running().no_vm())]
+fn keeps_the_conditions_of_the_boot_medium(#[case] mut fixture: Fixture) {
+    let of_medium = [
+        ConditionUpdate::new_true("CDROMDetached", "Detached"),
+        ConditionUpdate::new("BootMediumDeleted", false, "BootMediumRemains", "delete it"),
+    ];
+    let planned = fixture.plan().conditions;
+    let mut shown_after = |reported: &[ConditionUpdate]| {
+        let paused = ConditionUpdate::new("Paused", false, "NotPaused", "");
+        let status = status::status(&fixture.machine, &fixture.record, paused, reported, now());
+        let shown: Vec<ConditionUpdate> = status.conditions.iter().map(Into::into).collect();
+        fixture.machine.status = Some(status);
+        of_medium
+            .each_ref()
+            .map(|condition| shown.contains(condition))
+    };
+    assert_eq!(shown_after(&of_medium), [true, true]);
+    assert_eq!(shown_after(&planned), [true, true]);
+    assert_eq!(shown_after(&of_medium[..1]), [true, false]);
 }
 
 #[test]
