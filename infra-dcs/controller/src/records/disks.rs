@@ -148,7 +148,7 @@ pub struct DiskRecord {
     /// Whether the volume is being deleted. It is recorded before the call and never reset.
     #[serde(skip_serializing_if = "is_false")]
     pub ending: bool,
-    /// Management cluster for which the owner mark was written again.
+    /// UID of the pool for which the site was asked to mark the volume, until the mark is seen.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub marked_for: String,
     /// Time at which the disk was last detached.

@@ -33,8 +33,8 @@ pub fn after_call(record: &DiskRecord, call: &Call, answer: &Answer, now: Timest
         }
         // A mark is written once: a site that refuses it or does not store it would do so again.
         (Call::Mark { .. }, Err(error)) if !refused(error, now).grave => record,
-        (Call::Mark { management, .. }, _) => DiskRecord {
-            marked_for: management.clone(),
+        (Call::Mark { pool_uid, .. }, _) => DiskRecord {
+            marked_for: pool_uid.clone(),
             ..record
         },
         (Call::Grow { vm, .. }, Ok(task)) if task.needs_power_cycle => DiskRecord {

@@ -214,26 +214,38 @@ fn with_current_mark(facts: &Facts<'_>, decision: Decision, urn: String) -> Deci
         return decision;
     };
     let mark = facts.mark;
-    let management = facts.mark.management_cluster.clone();
-    let is_outdated = |owner: &v1::Owner| {
-        owner.resource == mark.resource
-            && (owner.management_cluster != management || owner.cluster != mark.cluster)
-    };
-    let needs_mark = |record: &DiskRecord| {
-        let is_open = record.marked_for != management && !record.ending;
-        is_open
-            && volume
-                .owner
-                .as_ref()
-                .map_or(record.taken_over && facts.may_take_over, is_outdated)
-    };
     let is_settled = plan.call.is_none() && plan.requeue_after.is_none();
-    if !is_settled || mark.cluster.is_empty() || !plan.record.as_ref().is_some_and(needs_mark) {
+    let Some(record) = plan.record.as_ref().filter(|record| !record.ending) else {
+        return decision;
+    };
+    if !is_settled || mark.cluster.is_empty() {
+        return decision;
+    }
+    let needs_mark = match &volume.owner {
+        Some(owner) => {
+            owner.resource == mark.resource
+                && (owner.management_cluster != mark.management_cluster
+                    || owner.cluster != mark.cluster)
+        }
+        None => record.taken_over && facts.may_take_over,
+    };
+    if !needs_mark {
+        // The mark can become outdated again.
+        let record = DiskRecord {
+            marked_for: String::new(),
+            ..record.clone()
+        };
+        return Decision::Plan(Plan {
+            record: Some(record),
+            ..plan.clone()
+        });
+    }
+    if record.marked_for == mark.uid {
         return decision;
     }
     let call = Some(Call::Mark {
         volume: urn,
-        management,
+        pool_uid: mark.uid.clone(),
         take_over: volume.owner.is_none(),
     });
     Decision::Plan(Plan {

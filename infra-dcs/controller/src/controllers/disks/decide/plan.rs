@@ -40,8 +40,8 @@ pub enum Call {
     Mark {
         /// URN of the volume.
         volume: String,
-        /// UID of the management cluster.
-        management: String,
+        /// UID of the pool.
+        pool_uid: String,
         /// Whether the volume has no mark yet.
         take_over: bool,
     },

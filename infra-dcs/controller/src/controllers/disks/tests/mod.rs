@@ -21,6 +21,7 @@ const DATA_DISKS: u32 = 2;
 fn mark() -> v1::Owner {
     v1::Owner {
         resource: "ns/pool/10.0.0.7/0".into(),
+        uid: "pool-uid".into(),
         management_cluster: "mc".into(),
         cluster: "ns/c".into(),
         ..v1::Owner::default()

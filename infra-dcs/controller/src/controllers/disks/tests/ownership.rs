@@ -150,3 +150,32 @@ fn keeps_the_record_of_a_volume_that_a_doubtful_site_does_not_find() {
     fixture.is_loss_confirmed = true;
     assert_eq!(fixture.plan().record, None);
 }
+
+fn outdate_mark(fixture: &mut Fixture) {
+    fixture.site.volumes[0].owner = Some(v1::Owner {
+        management_cluster: "other".into(),
+        ..mark()
+    });
+}
+
+#[test]
+fn marks_a_volume_each_time_that_its_pool_returns() {
+    let mut fixture = Fixture::attached();
+    for calls in [1, 2] {
+        outdate_mark(&mut fixture);
+        fixture.settle();
+        assert_eq!(fixture.site.volumes[0].owner, Some(mark()));
+        assert_eq!(fixture.site.calls, calls);
+    }
+}
+
+#[rstest]
+#[case::by_this_pool("pool-uid", 0)]
+#[case::before_a_restore("earlier-uid", 1)]
+#[case::by_an_earlier_release("mc", 1)]
+fn asks_once_for_a_mark_that_the_site_has_not_stored(#[case] asked: &str, #[case] calls: u32) {
+    let mut fixture = Fixture::attached().record(|record| record.marked_for = asked.into());
+    outdate_mark(&mut fixture);
+    fixture.settle();
+    assert_eq!(fixture.site.calls, calls);
+}
