@@ -122,8 +122,11 @@ impl Infrastructure {
         if let Some(defect) = Defect::from_name(text(machine, "/spec/defect")) {
             self.workload.set_defect(name, defect);
         }
-        self.workload
-            .power_on(name, &id, &secret_value(&secret, "value"));
+        // A moved machine has only lost its status. Its host stays on or off.
+        if text(machine, "/spec/providerID").is_empty() {
+            self.workload
+                .power_on(name, &id, &secret_value(&secret, "value"));
+        }
         self.store
             .merge(SIM_MACHINE, name, json!({"spec": {"providerID": id}}));
         self.store.merge_status(

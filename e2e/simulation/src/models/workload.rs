@@ -131,6 +131,8 @@ struct State {
     given_up: BTreeSet<String>,
     /// Whether a restore has brought back a `cluster-info` that may lack the CA of the API server.
     refuses_joins: bool,
+    /// Whether hosts may have the data to join before the cluster exists.
+    has_early_join_data: bool,
     hosts: BTreeMap<String, Host>,
     etcd: Etcd,
 }
@@ -335,6 +337,11 @@ impl WorkloadCluster {
             .map(|(name, _)| name.clone())
     }
 
+    /// Lets hosts wait with `kubeadm join` until the cluster exists.
+    pub fn expect_early_join_data(&self) {
+        self.state.lock().has_early_join_data = true;
+    }
+
     /// Returns the hosts whose etcd member runs.
     pub fn running(&self) -> Vec<String> {
         self.state.lock().running().into_iter().collect()
@@ -438,6 +445,10 @@ impl WorkloadCluster {
             return (Stage::Receiving, NEVER);
         }
         if !is_init {
+            // A bootstrap provider would hold the data back. Stories without one have it at once.
+            if state.initialized_by.is_none() && state.has_early_join_data {
+                return (Stage::Booting, self.stage_duration());
+            }
             if let Some(host) = state.hosts.get_mut(name) {
                 host.join_deadline = Instant::now() + JOIN_TIMEOUT;
             }

@@ -97,10 +97,10 @@ async fn recreate(user: &Store, order: &[Kind], random: &SeededRandom, keeps_own
             .into_iter()
             .map(move |object| (kind, object))
     };
-    let objects: Vec<_> = order.iter().copied().flat_map(of_kind).collect();
     if !is_possible(user, order) {
         return;
     }
+    let objects: Vec<_> = order.iter().copied().flat_map(of_kind).collect();
     // The models of the other providers ignore pauses, so their objects move at once.
     let wait = async |limit| {
         if order == ORDER {

@@ -54,6 +54,7 @@ const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 async fn run(mut world: World) -> Result<(), Violation> {
     let random = world.random.stream("story");
     let site = start(&mut world);
+    world.workload.expect_early_join_data();
     if world.random.stream("custom properties").one_in(4) {
         site.add_defect(site::Defect::KeepsNoVolumeMarks);
     }

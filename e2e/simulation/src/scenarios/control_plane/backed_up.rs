@@ -173,8 +173,10 @@ pub fn request_snapshot(world: &World) {
 /// Requests a snapshot, and waits until it is listed.
 pub async fn take_snapshot(world: &World) -> Result<Snapshot, Violation> {
     let newest = || snapshots(world).first().map(|newest| newest.time.0);
-    let before = newest();
     request_snapshot(world);
+    // A snapshot that has begun before the request does not answer it.
+    let backup = world.user.get(BACKUP, "c").unwrap_or_default();
+    let requested = text(&backup, "/spec/requestedAt").parse().ok();
     let describe = || {
         format!(
             "there is no new snapshot: {}",
@@ -183,7 +185,7 @@ pub async fn take_snapshot(world: &World) -> Result<Snapshot, Violation> {
     };
     world
         .wait_until("converges", TIMEOUT, || {
-            (newest() > before).then_some(()).ok_or_else(describe)
+            (newest() >= requested).then_some(()).ok_or_else(describe)
         })
         .await?;
     Ok(snapshots(world).remove(0))

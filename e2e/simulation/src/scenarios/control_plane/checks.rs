@@ -61,9 +61,14 @@ pub(super) async fn wait_until_updated(world: &World, replicas: u64) -> Result<(
                 hosts.sort();
                 (hosts, etcd.has_learner())
             });
-            if members != names || has_learner || world.workload.running() != names {
+            if has_learner {
+                return Err("etcd has a learner".to_owned());
+            }
+            let running = world.workload.running();
+            if members != names || running != names {
                 return Err(format!(
-                    "etcd has the members {members:?}, the Machines are {names:?}"
+                    "etcd has the members {members:?} and runs on {running:?}, the Machines are \
+                     {names:?}"
                 ));
             }
             if !is_true(&control_plane, "Available") {
