@@ -226,7 +226,8 @@ impl CrashPoints {
                 .paused_since()
                 .is_some_and(|since| since + PAUSE_GRACE < Instant::now())
         };
-        if self.is_paused.load(Ordering::Relaxed) && is_known() && !effect.ends_with("status") {
+        let is_status = effect.ends_with("status") || effect == "write-machine-conditions";
+        if self.is_paused.load(Ordering::Relaxed) && is_known() && !is_status {
             let message = format!(
                 "{} runs {effect} while the Cluster is paused",
                 self.network.instance

@@ -166,6 +166,8 @@ impl Story<'_> {
             let name = text(machine, "/metadata/name");
             if messages.contains(&format!("Machine {name} has no Node;"))
                 || messages.contains(&format!("since Machine {name} was created"))
+                || messages.contains(&format!("Node {name} refuses the new CA"))
+                    && self.has_joined_with_restored_authorities(name)
             {
                 self.ledger.lock().replacements += 1;
                 user.delete(MACHINE, name);
@@ -184,6 +186,23 @@ impl Story<'_> {
         {
             self.create_restore(None);
         }
+    }
+
+    /// Whether a worker has joined between a restore and the provider's update of `cluster-info`.
+    fn has_joined_with_restored_authorities(&self, name: &str) -> bool {
+        let join = format!("create nodes/{name}");
+        let entries = self.world.journal.entries();
+        let mut is_restored = false;
+        for entry in entries.iter().take_while(|entry| entry.action != join) {
+            match entry.action.as_str() {
+                "delete configmaps/cluster-info" => is_restored = true,
+                "workload: update configmaps/cluster-info" if entry.outcome == "200" => {
+                    is_restored = false;
+                }
+                _ => {}
+            }
+        }
+        is_restored
     }
 
     pub(super) fn upgrade_workers(&self) {

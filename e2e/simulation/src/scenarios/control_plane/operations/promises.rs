@@ -168,13 +168,31 @@ impl Story<'_> {
                 .parse::<usize>()
                 .ok()
         });
-        if sets.any(|set| set >= permitted) {
+        if sets.any(|set| set >= permitted && set >= permitted + self.lost_rollout_requests()) {
             Err(format!(
                 "the workers have had more than {permitted} MachineSets"
             ))
         } else {
             Ok(())
         }
+    }
+
+    /// Counts the requests for a rollout that left no trace: a fault kept the provider from
+    /// recording them, and Git then reverted them.
+    fn lost_rollout_requests(&self) -> usize {
+        let entries = self.world.journal.entries();
+        let patches: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry.action == "patch machinedeployments/md")
+            .collect();
+        let has_fault_at = |time: Duration| {
+            let mut faults = entries.iter().filter(|entry| entry.is_fault);
+            faults.any(|fault| fault.at.abs_diff(time) < Duration::from_secs(1))
+        };
+        patches
+            .windows(2)
+            .filter(|pair| has_fault_at(pair[0].at) && &*pair[1].actor == "flux")
+            .count()
     }
 
     fn asks_for_help(&self) -> Result<(), String> {
