@@ -14,6 +14,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::Range,
     process::ExitCode,
     sync::{
         atomic::Ordering,
@@ -73,6 +74,9 @@ struct RunOptions {
     /// First seed
     #[arg(long, default_value_t = 0)]
     from: u64,
+    /// Continue after the seeds that the same command has with lower parts
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    part: u64,
     /// Number of worlds that run at the same time [default: number of processors]
     #[arg(long)]
     threads: Option<usize>,
@@ -82,6 +86,15 @@ struct RunOptions {
     /// Stop after this many seconds
     #[arg(long)]
     seconds: Option<u64>,
+}
+
+impl RunOptions {
+    /// Returns the seeds of a scenario that has this number of worlds by default.
+    fn seeds_for(&self, worlds: u64) -> Range<u64> {
+        let count = self.seeds.unwrap_or(worlds).saturating_mul(self.times);
+        let end_of = |part| self.from.saturating_add(count.saturating_mul(part));
+        end_of(self.part - 1)..end_of(self.part)
+    }
 }
 
 #[derive(Args)]
@@ -132,11 +145,8 @@ fn run_all(options: &RunOptions) -> bool {
     let mut all_worlds = 0;
     for scenario in scenarios::ALL.iter().filter(is_selected) {
         let start = Instant::now();
-        let worlds = options
-            .seeds
-            .unwrap_or(scenario.worlds)
-            .saturating_mul(options.times);
-        let seeds = options.from..options.from.saturating_add(worlds);
+        let seeds = options.seeds_for(scenario.worlds);
+        let worlds = seeds.end - seeds.start;
         let tally = Tally::default();
         let failures = with_progress(scenario, &tally, worlds, || {
             run::many(scenario, seeds, threads, options.failures, is_over, &tally)
@@ -269,5 +279,24 @@ fn print(run: &Run) {
     match &run.violation {
         None => println!("passed"),
         Some(violation) => println!("violated {violation}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("--times=10", 0..300)]
+    #[case("--times=10 --part=2", 300..600)]
+    #[case("--from=7 --seeds=5 --part=3", 17..22)]
+    fn a_part_begins_where_the_one_before_ends(#[case] line: &str, #[case] seeds: Range<u64>) {
+        let arguments = ["simulation", "run"].into_iter().chain(line.split(' '));
+        let Command::Run(options) = Command::parse_from(arguments) else {
+            panic!("not a run");
+        };
+        assert_eq!(options.seeds_for(30), seeds);
     }
 }

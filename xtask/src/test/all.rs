@@ -17,6 +17,7 @@ use super::{
     options::{Options, Tier},
     preparation,
     programs::TestPrograms,
+    simulation,
     tally::Tally,
     tiers::{OTHER_TESTS, Tiers},
     whole_commands,
@@ -137,7 +138,8 @@ fn tests_of(tier: Tier, prepared: &Prepared) -> Result<Vec<String>> {
         serde_json::from_str(&listed).context("cannot list the scenarios")
     };
     Ok(match tier {
-        Tier::Lint | Tier::Unit | Tier::Simulation | Tier::Api => vec![OTHER_TESTS.to_owned()],
+        Tier::Lint | Tier::Unit | Tier::Api => vec![OTHER_TESTS.to_owned()],
+        Tier::Simulation => simulation::parts().map(|(_, test)| test).collect(),
         Tier::E2e => scenarios(Guests::Memory)?,
         Tier::Node => {
             let mut tests = scenarios(Guests::Sandbox)?;

@@ -11,6 +11,7 @@ mod options;
 mod preparation;
 mod programs;
 mod release;
+mod simulation;
 mod summary;
 mod tally;
 mod tiers;

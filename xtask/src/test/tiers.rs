@@ -20,14 +20,14 @@ use xtask::{
 
 use super::{
     journal::Journal,
-    lint::{self, cargo},
+    lint,
     options::{Options, Tier},
     preparation,
     programs::{
         TestPrograms,
         TestTarget::{self, Integration, Library},
     },
-    release,
+    release, simulation,
     tally::{Tally, cargo_tally, e2e_tally, watch},
     whole_commands,
 };
@@ -44,12 +44,6 @@ const NODE_ENVIRONMENTS: &[&str] = &["test-1", "test-2"];
 
 /// Garbage collection of API servers and other Go programs. They use most of the CPU time of a run.
 const GO_SETTINGS: [(&str, &str); 2] = [("GOGC", "400"), ("GOMEMLIMIT", "1536MiB")];
-
-/// Factor for the number of simulated worlds with `--soak`. They take about half an hour.
-const SOAK: u32 = 200;
-
-/// Simulated worlds of each scenario with `--quick`.
-const QUICK_WORLDS: u32 = 6;
 
 /// Name in the journal for the tests of a tier that are not scenarios.
 pub const OTHER_TESTS: &str = "tests and checks";
@@ -71,7 +65,7 @@ impl Tiers<'_> {
         let result = match tier {
             Tier::Lint => self.other_tests(tier, || Ok(self.lint())),
             Tier::Unit => self.other_tests(tier, || self.unit()),
-            Tier::Simulation => self.other_tests(tier, || self.simulation()),
+            Tier::Simulation => self.simulation(),
             Tier::Api => self.other_tests(tier, || self.api()),
             Tier::E2e => self.scenarios(Guests::Memory, MEMORY_ENVIRONMENTS),
             Tier::Node => match environment::sandbox_problem() {
@@ -190,41 +184,17 @@ impl Tiers<'_> {
         self.run_tests(cargo.args(&self.options.filter))
     }
 
-    /// Runs the simulation with the debug build of the other tiers. Only the worlds of `--soak` pay
-    /// for an optimised one.
     fn simulation(&self) -> Result<Tally> {
-        let folder = if self.options.soak {
-            cargo(
-                &[
-                    "build",
-                    "--locked",
-                    "--package=simulation",
-                    "--profile=simulation",
-                ],
-                self.progress,
-            )?;
-            "simulation"
-        } else {
-            cargo(
-                &[
-                    "build",
-                    "--locked",
-                    "--workspace",
-                    "--example=proto-check",
-                    "--bin=simulation",
-                ],
-                self.progress,
-            )?;
-            "debug"
-        };
-        let mut simulation = command::background(paths::target().join(folder).join("simulation"));
-        simulation.arg("run").args(self.options.filter_arguments());
-        if self.options.soak {
-            simulation.arg(format!("--times={SOAK}"));
-        } else if !self.options.has_slow_part() {
-            simulation.arg(format!("--seeds={QUICK_WORLDS}"));
+        if self.journal.is_none() {
+            return simulation::run(self.options, self.progress);
         }
-        watch(&mut simulation, "simulation  ", e2e_tally, self.progress)
+        let mut tally = Tally::default();
+        for (part, test) in simulation::parts().filter(|(_, test)| self.options.matches(test)) {
+            tally += self.with_journal(Tier::Simulation, &test, || {
+                simulation::run_part(part, self.options, self.progress)
+            })?;
+        }
+        Ok(tally)
     }
 
     fn api(&self) -> Result<Tally> {
