@@ -12,7 +12,8 @@ use crate::{ErrorCategory, ReconcileError};
 
 impl Writer {
     /// Fails with a conflict unless the API server has each of the owners that an object does not
-    /// have yet.
+    /// have yet. A new controller must also not be in deletion: a user may have deleted it without
+    /// its dependents, and they would be deleted with it after all.
     pub async fn confirm_owners(
         &self,
         object: &ObjectMeta,
@@ -30,6 +31,7 @@ impl Writer {
             kind,
             name,
             uid,
+            controller,
             ..
         } in owners.iter().filter(is_new)
         {
@@ -38,11 +40,12 @@ impl Writer {
             let namespace = object.namespace.as_deref().unwrap_or_default();
             let api =
                 Api::<DynamicObject>::namespaced_with(self.client().clone(), namespace, &resource);
-            if api
-                .get_metadata_opt(name)
-                .await?
-                .is_none_or(|found| found.metadata.uid.as_ref() != Some(uid))
-            {
+            let can_own = |found: &ObjectMeta| {
+                found.uid.as_ref() == Some(uid)
+                    && (found.deletion_timestamp.is_none() || *controller != Some(true))
+            };
+            let found = api.get_metadata_opt(name).await?;
+            if !found.is_some_and(|found| can_own(&found.metadata)) {
                 return Err(ReconcileError::new(
                     ErrorCategory::Conflict,
                     format!("{kind} {name} was deleted or replaced"),

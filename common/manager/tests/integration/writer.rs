@@ -2,12 +2,23 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use manager::ErrorCategory;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::controller::manager_with;
 
 #[tokio::test]
 async fn adds_no_owner_that_was_replaced() {
+    refuses_owner(false, json!({"uid": "new"})).await;
+}
+
+#[tokio::test]
+async fn adds_no_controller_that_is_being_deleted() {
+    let deleted = json!({"uid": "old", "deletionTimestamp": "2027-01-31T03:00:00Z"});
+    refuses_owner(true, deleted).await;
+}
+
+/// Adds the owner with the UID `old` to a Secret. `stored` is the owner's current metadata.
+async fn refuses_owner(is_controller: bool, stored: Value) {
     let (manager, mut server) = manager_with(&[], |default| default);
     let owner = |uid| {
         json!({
@@ -15,6 +26,7 @@ async fn adds_no_owner_that_was_replaced() {
             "kind": "Cluster",
             "name": "c",
             "uid": uid,
+            "controller": is_controller,
         })
     };
     let secret =
@@ -30,7 +42,7 @@ async fn adds_no_owner_that_was_replaced() {
                 "/apis/cluster.x-k8s.io/v1beta2/namespaces/ns/clusters/c"
             )
         );
-        request.json(&json!({"metadata": {"uid": "new"}}));
+        request.json(&json!({"metadata": stored}));
     };
     let (written, ()) = tokio::join!(
         writer.merge(

@@ -22,7 +22,6 @@ use cluster_api::{
     labels::{CLUSTER_NAME, CONTROL_PLANE},
     v1beta2::{ContractReference, Machine},
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{ResourceExt, api::ListParams};
 use kubeadm::api::v1beta2 as bootstrap;
 use manager::{
@@ -179,22 +178,6 @@ impl Actor {
 
     /// Makes the control plane the controller of Machines that have none.
     pub async fn adopt_machines(&self, observed: &ManagementState) -> Result<(), ReconcileError> {
-        let api = self
-            .writer
-            .api::<KubeadmControlPlane>(&observed.desired.namespace);
-        let now = api.get_metadata_opt(&observed.desired.name).await?;
-        // Do not adopt while the control plane is being deleted: its Machines are deleted with it,
-        // and the user may have deleted it to get rid of this object alone.
-        let is_current = |metadata: &ObjectMeta| {
-            metadata.deletion_timestamp.is_none()
-                && metadata.uid.as_ref() == Some(&observed.desired.uid)
-        };
-        if !now.is_some_and(|now| is_current(&now.metadata)) {
-            return Err(ReconcileError::new(
-                ErrorCategory::Conflict,
-                "the control plane is being deleted",
-            ));
-        }
         for machine in &observed.orphans {
             let others = machine.metadata.owner_references.iter().flatten();
             // A remaining controller reference is this control plane before a restore.
