@@ -1,10 +1,11 @@
 //! The saved state, and files that an earlier simulator has left in the data directory.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use dcs_simulator::{Config, Simulator, site::inventory::SiteFile};
 use reqwest::Method;
 use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 
 use crate::client::Client;
 
@@ -96,11 +97,15 @@ async fn deleted_vm_leaves_no_files() {
     let vm = format!("/vms/{}", client.machine("m").await);
     client.run(Method::DELETE, &vm, Value::Null).await;
     assert_eq!(client.get(&vm).await["errorCode"], "10300001");
-    assert_eq!(
-        fs::read_dir(client.data_dir().join("disks"))
-            .unwrap()
-            .count(),
-        0
-    );
+    // The engine changes files after the site has ended the task.
+    let disks = client.data_dir().join("disks");
+    let removed = async {
+        while fs::read_dir(&disks).unwrap().count() > 0 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(30), removed)
+        .await
+        .expect("a disk remains");
     client.end().await;
 }
