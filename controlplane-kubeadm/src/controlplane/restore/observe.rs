@@ -59,11 +59,16 @@ impl ControlPlaneReconciler {
             let mut restore = self
                 .observe_restore(key, observed, inspection, facts, object)
                 .await;
-            restore.unread = self
-                .observe_successors(observed, inspection, &mut restore)
-                .await
-                .err()
-                .map(|error| error.to_string());
+            let has_nothing_to_repair = object.spec.snapshot.is_none()
+                && !object.is_running()
+                && facts.etcd.view().is_some();
+            if !has_nothing_to_repair {
+                restore.unread = self
+                    .observe_successors(observed, inspection, &mut restore)
+                    .await
+                    .err()
+                    .map(|error| error.to_string());
+            }
             all.push(restore);
         }
         all

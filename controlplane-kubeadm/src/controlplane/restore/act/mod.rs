@@ -161,7 +161,8 @@ impl ControlPlaneReconciler {
                 });
             } else if decision.reason == Reason::InProgress || report.facts.etcd.view().is_none() {
                 delays.push(POLL_WAITING);
-            } else if decision.reason == Reason::Blocked {
+            } else if decision.reason == Reason::Blocked && restore.spec.snapshot.is_some() {
+                // A repair has nothing to wait for while etcd has a quorum.
                 delays.push(POLL_REFUSED);
             }
             if performed.is_ok() || failure.is_some() {

@@ -109,6 +109,11 @@ async fn run(world: World) -> Result<(), Violation> {
         RESTORE,
         json!({"metadata": metadata, "spec": exported["spec"]}),
     );
+    // Nor does a repair that is left over.
+    world.user.create(
+        RESTORE,
+        json!({"metadata": {"name": "needless"}, "spec": {"clusterName": "c"}}),
+    );
     common::check_idle(&world).await?;
     if world.workload.running() != before {
         return Err(Violation::new(
