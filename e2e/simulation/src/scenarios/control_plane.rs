@@ -24,7 +24,7 @@ use crate::{
         infrastructure::Infrastructure, pods::ModelPods, workload::Defect,
     },
     random::SeededRandom,
-    store::{Store, at, items, text},
+    store::{Store, at, flag, items, text},
     world::World,
 };
 
@@ -84,6 +84,13 @@ async fn run(world: World) -> Result<(), Violation> {
     create_cluster(&world.user, &configuration, random.one_in(2));
     if random.one_in(6) {
         delete_first_machine(&world, &random).await?;
+        // Without a snapshot, a cluster that was reported as initialized can only be deleted.
+        let cluster = world.user.get(CLUSTER, "c").unwrap_or_default();
+        if flag(&cluster, "/status/initialization/controlPlaneInitialized")
+            && world.user.list(MACHINE).is_empty()
+        {
+            return delete_cluster(&world).await;
+        }
     }
     for _ in 0..=random.below(2) {
         wait_until_updated(&world, configuration.replicas).await?;
@@ -107,6 +114,10 @@ async fn run(world: World) -> Result<(), Violation> {
             kube_model::Propagation::Background,
         );
     }
+    delete_cluster(&world).await
+}
+
+async fn delete_cluster(world: &World) -> Result<(), Violation> {
     world.user.delete(CLUSTER, "c");
     let kinds = [
         CLUSTER,

@@ -120,7 +120,16 @@ async fn delete_template(user: &User<'_>) -> Done {
     user.delete(SIM_TEMPLATE, name, user.any_policy());
     user.look_away().await;
     user.world.user.create(SIM_TEMPLATE, manifest);
-    Ok(())
+    let is_owned = || {
+        let template = user.world.user.get(SIM_TEMPLATE, name).unwrap_or_default();
+        let owner = items(&template, "/metadata/ownerReferences").next();
+        owner
+            .map(drop)
+            .ok_or(format!("template {name} has no owner"))
+    };
+    user.world
+        .wait_until("owners return", TIMEOUT, is_owned)
+        .await
 }
 
 async fn delete_kubeconfig(user: &User<'_>) -> Done {
