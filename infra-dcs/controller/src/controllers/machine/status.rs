@@ -193,10 +193,12 @@ fn conditions(
     if machine.metadata.deletion_timestamp.is_some() {
         conditions.push(ConditionUpdate::new_true(common::DELETING, "Deleting"));
     } else if !record.is_copy(machine) && !has(&conditions, condition_types::DETACHED) {
-        // The reconcile has not come to the boot medium, which therefore is as it was.
-        let of_medium = [condition_types::DETACHED, condition_types::MEDIA_DELETED];
-        let kept = of_medium.map(|type_| condition(before, type_));
-        conditions.extend(kept.into_iter().flatten().map(Into::into));
+        // The reconcile has not come to the boot medium. Its results still hold, but a step that
+        // was reported does not run.
+        let detached = condition(before, condition_types::DETACHED)
+            .filter(|detached| detached.status == "True");
+        let remains = condition(before, condition_types::MEDIA_DELETED);
+        conditions.extend(detached.into_iter().chain(remains).map(Into::into));
     }
     let ready = ready(machine, &conditions);
     conditions.extend(events::needs_user(&ready).then(|| stalled(&ready)));

@@ -180,6 +180,7 @@ fn keeps_the_conditions_of_the_boot_medium(#[case] mut fixture: Fixture) {
     let of_medium = [
         ConditionUpdate::new_true("CDROMDetached", "Detached"),
         ConditionUpdate::new("BootMediumDeleted", false, "BootMediumRemains", "delete it"),
+        ConditionUpdate::new("CDROMDetached", false, "Detaching", "soon"),
     ];
     let planned = fixture.plan().conditions;
     let mut shown_after = |reported: &[ConditionUpdate]| {
@@ -191,9 +192,10 @@ fn keeps_the_conditions_of_the_boot_medium(#[case] mut fixture: Fixture) {
             .each_ref()
             .map(|condition| shown.contains(condition))
     };
-    assert_eq!(shown_after(&of_medium), [true, true]);
-    assert_eq!(shown_after(&planned), [true, true]);
-    assert_eq!(shown_after(&of_medium[..1]), [true, false]);
+    assert_eq!(shown_after(&of_medium[..2]), [true, true, false]);
+    assert_eq!(shown_after(&planned), [true, true, false]);
+    assert_eq!(shown_after(&of_medium[2..]), [false, false, true]);
+    assert_eq!(shown_after(&planned), [false, false, false]);
 }
 
 #[test]
