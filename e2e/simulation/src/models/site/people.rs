@@ -276,18 +276,6 @@ impl Site {
         })
     }
 
-    /// Stops a running VM. Returns whether there is one.
-    pub fn stop_vm(&self) -> bool {
-        let running = self
-            .state
-            .lock()
-            .vms
-            .values()
-            .find(|vm| vm.state() == PowerState::Running)
-            .map(|vm| vm.name.clone());
-        running.inspect(|name| self.stop_vm_named(name)).is_some()
-    }
-
     pub fn stop_vm_named(&self, name: &str) {
         let state = &mut *self.state.lock();
         if let Some(urn) = state
@@ -319,18 +307,6 @@ impl Site {
             volume.bound = false;
             volume.machine_urns = Vec::new();
         }
-    }
-
-    /// Deletes a running VM. Returns whether there is one.
-    pub fn lose_vm(&self) -> bool {
-        let running = self
-            .state
-            .lock()
-            .vms
-            .values()
-            .find(|vm| vm.state() == PowerState::Running)
-            .map(|vm| vm.urn.clone());
-        running.inspect(|urn| self.remove_vm(urn)).is_some()
     }
 
     /// Deletes a volume. Returns whether there is one.

@@ -450,7 +450,11 @@ pub(super) const CASES: &[Case] = &[
     Case::anytime(
         DCS_MACHINE,
         "VMNotRunning",
-        |story| story.site.stop_vm(),
+        |story| {
+            story.with_ready_machine(|machine| {
+                story.site.stop_vm_named(text(machine, "/metadata/name"))
+            })
+        },
         REPLACE_MACHINE,
     ),
     Case::running(
@@ -469,7 +473,9 @@ pub(super) const CASES: &[Case] = &[
     Case::anytime(
         DCS_MACHINE,
         "VMNotFound",
-        |story| story.site.lose_vm(),
+        |story| {
+            story.with_ready_machine(|machine| story.site.remove_vm(text(machine, "/spec/vmUrn")))
+        },
         REPLACE_MACHINE,
     ),
     // Deletion.

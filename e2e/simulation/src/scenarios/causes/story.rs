@@ -58,6 +58,16 @@ impl<'a> Story<'a> {
         !text(&self.get(MACHINE, machine), "/status/nodeRef/name").is_empty()
     }
 
+    /// Harms a provisioned `DCSMachine`, and returns whether there is one. Before that, a lost VM is
+    /// created again, and a stopped one has another reason.
+    pub(super) fn with_ready_machine(&self, harm: impl FnOnce(&Value)) -> bool {
+        let machines = self.store().list(DCS_MACHINE);
+        let ready = machines
+            .iter()
+            .find(|machine| machine["status"]["ready"] == true);
+        ready.inspect(|machine| harm(machine)).is_some()
+    }
+
     pub(super) fn address_of(&self, machine: &str) -> String {
         let machine = self.get(DCS_MACHINE, machine);
         let record = machine["metadata"]["annotations"]
