@@ -452,7 +452,7 @@ pub(super) const CASES: &[Case] = &[
         "VMNotRunning",
         |story| {
             story.with_ready_machine(|machine| {
-                story.site.stop_vm_named(text(machine, "/metadata/name"))
+                story.site.stop_vm_named(text(machine, "/metadata/name"));
             })
         },
         REPLACE_MACHINE,

@@ -154,7 +154,7 @@ impl User<'_> {
             .choose(&phases)
             .copied()
             .filter(|_| self.random.one_in(2));
-        let mut exported = Arc::default();
+        let mut exported = None;
         while Instant::now() < deadline {
             sleep(
                 self.random
@@ -172,7 +172,9 @@ impl User<'_> {
                 restore.progress(),
                 restore.status.and_then(|status| status.plan),
             ) {
-                (Some(progress), _) if progress.phase.is_final() => return Ok(exported),
+                (Some(progress), _) if progress.phase.is_final() => {
+                    return Ok(exported.unwrap_or(object));
+                }
                 (Some(progress), _)
                     if interference
                         .take_if(|phase| *phase == progress.phase)
@@ -199,7 +201,7 @@ impl User<'_> {
                 {
                     user.merge(RESTORE, "r", json!({"spec": {"skipSafetySnapshot": true}}));
                 }
-                _ => exported = object,
+                _ => exported = Some(object),
             }
         }
         Err(Violation::new(
