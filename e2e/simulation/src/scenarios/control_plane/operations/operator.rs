@@ -188,21 +188,24 @@ impl Story<'_> {
         }
     }
 
-    /// Whether a worker has joined between a restore and the provider's update of `cluster-info`.
+    /// Whether a worker has joined just after a restore, before the provider could update
+    /// `cluster-info`.
     fn has_joined_with_restored_authorities(&self, name: &str) -> bool {
         let join = format!("create nodes/{name}");
-        let entries = self.world.journal.entries();
-        let mut is_restored = false;
-        for entry in entries.iter().take_while(|entry| entry.action != join) {
+        let mut restored_at = None;
+        for entry in self.world.journal.entries() {
             match entry.action.as_str() {
-                "delete configmaps/cluster-info" => is_restored = true,
+                "delete configmaps/cluster-info" => restored_at = Some(entry.at),
                 "workload: update configmaps/cluster-info" if entry.outcome == "200" => {
-                    is_restored = false;
+                    restored_at = None;
+                }
+                action if action == join => {
+                    return restored_at.is_some_and(|at| entry.at < at + Duration::from_secs(120));
                 }
                 _ => {}
             }
         }
-        is_restored
+        false
     }
 
     pub(super) fn upgrade_workers(&self) {

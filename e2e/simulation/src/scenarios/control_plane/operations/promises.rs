@@ -191,6 +191,7 @@ impl Story<'_> {
         };
         patches
             .windows(2)
+            .filter(|pair| pair[0].actor.starts_with("control-plane-kubeadm"))
             .filter(|pair| has_fault_at(pair[0].at) && &*pair[1].actor == "flux")
             .count()
     }
