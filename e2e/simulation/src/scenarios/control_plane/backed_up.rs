@@ -157,7 +157,8 @@ pub fn snapshots(world: &World) -> Vec<Snapshot> {
         .unwrap_or_default()
 }
 
-pub fn request_snapshot(world: &World) {
+/// Returns the time of the request, in seconds since the epoch.
+pub fn request_snapshot(world: &World) -> i64 {
     let newest = snapshots(world)
         .first()
         .map(|newest| newest.time.0)
@@ -168,15 +169,18 @@ pub fn request_snapshot(world: &World) {
         "c",
         json!({"spec": {"requestedAt": format!("{time:.0}")}}),
     );
+    time.as_second()
 }
 
 /// Requests a snapshot, and waits until it is listed.
 pub async fn take_snapshot(world: &World) -> Result<Snapshot, Violation> {
-    let newest = || snapshots(world).first().map(|newest| newest.time.0);
-    request_snapshot(world);
+    let newest = || {
+        snapshots(world)
+            .first()
+            .map(|newest| newest.time.0.as_second())
+    };
     // A snapshot that has begun before the request does not answer it.
-    let backup = world.user.get(BACKUP, "c").unwrap_or_default();
-    let requested = text(&backup, "/spec/requestedAt").parse().ok();
+    let requested = Some(request_snapshot(world));
     let describe = || {
         format!(
             "there is no new snapshot: {}",

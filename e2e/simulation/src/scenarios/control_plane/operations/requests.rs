@@ -133,7 +133,9 @@ impl Story<'_> {
                     core.merge(MACHINE, &machine, annotation(PENDING_HOOKS, Value::Null));
                 });
             }
-            Operation::Snapshot => backed_up::request_snapshot(self.world),
+            Operation::Snapshot => {
+                backed_up::request_snapshot(self.world);
+            }
             Operation::Restore => {
                 let whole: Vec<_> = backed_up::snapshots(self.world)
                     .into_iter()
