@@ -54,7 +54,6 @@ const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 async fn run(mut world: World) -> Result<(), Violation> {
     let random = world.random.stream("story");
     let site = start(&mut world);
-    world.workload.expect_early_join_data();
     if world.random.stream("custom properties").one_in(4) {
         site.add_defect(site::Defect::KeepsNoVolumeMarks);
     }
@@ -100,6 +99,7 @@ async fn run(mut world: World) -> Result<(), Violation> {
 
 /// Starts the site and the provider.
 pub(super) fn start(world: &mut World) -> Arc<Site> {
+    world.workload.expect_early_join_data();
     let site = Site::new(
         world.store("site"),
         Arc::clone(&world.workload),

@@ -96,15 +96,12 @@ async fn run(mut world: World) -> Result<(), Violation> {
     } else {
         wait_for_report(&world, case).await?
     };
-    let was_initialized = story.has_node("m-0");
     (case.cure)(&story, &problem)?;
     let is_cured = || match world.user.get(MACHINE, "m-0") {
         _ if reports(&world, case).any(|found| found.name == problem.name) => {
             Err(problem.message.clone())
         }
         _ if !case.lets_machines_run => Ok(()),
-        // No bootstrap provider has kept the other machines from booting too early.
-        Some(_) if !was_initialized && story.has_node("m-0") => Ok(()),
         Some(machine) if !is_deleting(&machine) => dcs::check_machines(&world.user),
         // No control plane provider replaces the first machine.
         _ => world

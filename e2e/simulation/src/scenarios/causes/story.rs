@@ -14,7 +14,7 @@ use crate::{
     kinds::{DCS_MACHINE, DCS_POOL, MACHINE, SECRET},
     models::site::{Defect, Site},
     scenarios::{dcs, user::User},
-    store::{Kind, Store, items, text},
+    store::{Kind, Store, flag, items, text},
 };
 
 /// Machine that is added before the fault, so that the cluster always has something to do.
@@ -64,7 +64,7 @@ impl<'a> Story<'a> {
         let machines = self.store().list(DCS_MACHINE);
         let ready = machines
             .iter()
-            .find(|machine| machine["status"]["ready"] == true);
+            .find(|machine| flag(machine, "/status/ready"));
         ready.inspect(|machine| harm(machine)).is_some()
     }
 
