@@ -73,8 +73,10 @@ pub(super) fn with_current_mark(facts: &Facts<'_>, decision: Decision) -> Decisi
     }
     let step = match &vm.owner {
         Some(mark) if mark.management_cluster == facts.management_cluster => {
-            (!facts.record.is_held_by(facts.machine))
-                .then(|| Step::RecordMark(Box::new(held(facts, None))))
+            // A request that stayed in the record would keep a lost mark from being written again.
+            let is_recorded =
+                facts.record.is_held_by(facts.machine) && facts.record.marked_for.is_none();
+            (!is_recorded).then(|| Step::RecordMark(Box::new(held(facts, None))))
         }
         // The site has refused the mark for good, or does not store it.
         _ if facts.record.marked_for.is_some()

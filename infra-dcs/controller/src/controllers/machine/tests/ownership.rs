@@ -89,6 +89,14 @@ fn marks_vm_again_after_a_move_or_takeover(#[case] fixture: Fixture, #[case] exp
     assert_eq!(fixture.plan().step, expected);
 }
 
+#[test]
+fn marks_vm_each_time_that_it_loses_its_mark() {
+    let mut marked_again = Fixture::running();
+    marked_again.record.marked_for = marked_again.machine.metadata.uid.clone();
+    let lost_again = unmarked().but(|fixture| fixture.record = recorded(&marked_again));
+    assert_eq!(lost_again.plan().step, Step::Mark(Mark::TakeOver));
+}
+
 #[rstest]
 #[case::copy(copy(), "VMOfAnother")]
 #[case::copy_of_an_unmarked_vm(
