@@ -229,7 +229,7 @@ fn with_current_mark(facts: &Facts<'_>, decision: Decision, urn: String) -> Deci
         }
         None => record.taken_over && facts.may_take_over,
     };
-    if !needs_mark {
+    if !needs_mark && !record.marked_for.is_empty() {
         // The mark can become outdated again.
         let record = DiskRecord {
             marked_for: String::new(),
@@ -240,7 +240,7 @@ fn with_current_mark(facts: &Facts<'_>, decision: Decision, urn: String) -> Deci
             ..plan.clone()
         });
     }
-    if record.marked_for == mark.uid {
+    if !needs_mark || record.marked_for == mark.uid {
         return decision;
     }
     let call = Some(Call::Mark {
