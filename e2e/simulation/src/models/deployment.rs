@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_api::labels::{CLUSTER_NAME, DEPLOYMENT_NAME};
+use cluster_api::labels::{CLUSTER_NAME, DEPLOYMENT_NAME, MACHINE_FINALIZER};
 use jiff::Timestamp;
 use manager::clock::Clock;
 use serde_json::{Value, json};
@@ -68,6 +68,7 @@ impl Deployment {
             SIM_MACHINE,
             json!({"metadata": metadata, "spec": {"ipHostPoolRef": {"name": "workers"}}}),
         );
+        metadata["finalizers"] = json!([MACHINE_FINALIZER]);
         let uid = &deployment["metadata"]["uid"];
         metadata["ownerReferences"] = json!([{
             "apiVersion": DEPLOYMENT.api_version(),
