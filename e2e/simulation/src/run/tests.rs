@@ -61,6 +61,16 @@ fn a_restore_reports_a_lost_snapshot_although_the_keys_have_changed() {
     assert!(lines.any(|line| line.ends_with("cures → LostFiles")));
 }
 
+/// In this world, the copied records do not name their objects, and the VMs have no marks.
+#[test]
+fn a_copy_puts_no_vm_of_the_original_into_its_rule() {
+    let run = one(scenario("dcs"), 6370, Some(&BTreeSet::from([8])));
+    assert_eq!(run.violation, None);
+    let mut entries = run.entries.iter();
+    assert!(entries.any(|entry| &*entry.actor == "neighbour"));
+    assert!(entries.any(|entry| entry.action == "site: MarkMachine"));
+}
+
 #[test]
 fn frees_memory_of_finished_world() {
     static JOURNAL: Mutex<Weak<Journal>> = Mutex::new(Weak::new());

@@ -553,6 +553,9 @@ impl MachineService for Service {
         request: Request<v1::PutExclusionRuleRequest>,
     ) -> Reply<v1::ExclusionRule> {
         let request = request.into_inner();
+        for urn in &request.machine_urns {
+            self.site.check_owner(request.owner.as_ref(), urn);
+        }
         let mut state = self.change(&request.session, request.owner.as_ref(), &[&request.name])?;
         state.rule_owners.extend(
             request

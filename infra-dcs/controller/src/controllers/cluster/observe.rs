@@ -1,6 +1,9 @@
 //! Collects the objects of a reconcile from the caches, and reads the site.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use cluster_api::{labels, owner, v1beta2::GROUP as CORE};
 use dcs_proto::{MachineError, v1};
@@ -8,7 +11,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use manager::{ObjectKey, ReconcileError, secrets::text};
 
-use super::{ClusterContext, ClusterReconciler, decide::LoginResult};
+use super::{ClusterContext, ClusterReconciler, decide::LoginResult, rule};
 use crate::{
     api::{DCSCluster, cluster::ControlPlaneHAMember},
     records::management,
@@ -56,6 +59,31 @@ impl ClusterReconciler {
     /// management cluster.
     pub(super) async fn is_left(&self, context: &ClusterContext) -> Result<bool, ReconcileError> {
         Ok(management::left_to(&context.infra, &self.management.uid().await?).is_some())
+    }
+
+    /// Checks that the members of a rule may use their VMs. The adapter accepts any VM without a
+    /// mark, because it knows neither of other claims nor of the identity.
+    pub(super) async fn check_members(
+        &self,
+        context: &ClusterContext,
+        site: &Site,
+        urns: &BTreeSet<String>,
+    ) -> Result<(), MachineError> {
+        let may_take_over = self.caches.may_take_over(&context.infra);
+        for machine in &context.machines {
+            let Some(urn) = machine.spec.vm_urn.as_ref() else {
+                continue;
+            };
+            let is_member = urns.contains(urn) && rule::role(machine).is_some();
+            let claimant = self.caches.other_claim_to_vm(machine);
+            if is_member
+                && rule::needs_mark(claimant, may_take_over)
+                && let Some(vm) = site.find_vm(urn).await?
+            {
+                rule::check_mark(machine, &vm)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the validities of the certificates in `caBundle`.

@@ -171,7 +171,10 @@ impl ClusterReconciler {
                 {
                     Ok(rule)
                 }
-                Ok(_) => self.put_rule(context, site, key, urns).await?,
+                Ok(_) => match self.check_members(context, site, &urns).await {
+                    Ok(()) => self.put_rule(context, site, key, urns).await?,
+                    Err(error) => Err(error),
+                },
                 Err(error) => Err(error),
             };
             match rule {

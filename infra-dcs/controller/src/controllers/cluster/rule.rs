@@ -5,9 +5,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_api::{conditions::ConditionUpdate, labels};
-use dcs_proto::MachineError;
+use dcs_proto::{MachineError, error::Reason, v1};
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
+use manager::ObjectKey;
 
 use crate::{
     api::{
@@ -15,6 +16,7 @@ use crate::{
         cluster::{ControlPlaneHAMember, ControlPlaneHAStatus},
         condition_types,
     },
+    caches::Claimant,
     records::{
         machine::{MachineRecord, is_copy},
         rules::{Role, RuleKey, control_plane_rule, current_status, worker_rule},
@@ -154,6 +156,30 @@ pub(super) fn is_unrecorded(infra: &DCSCluster, machine: &DCSMachine, of: Role) 
         && members
             .iter()
             .any(|member| member.vm_urn == machine.spec.vm_urn)
+}
+
+/// Returns whether a VM may only join a rule if it has the mark of its machine. A younger claim
+/// does not count, so that a copy cannot stop the rules of the original.
+pub(super) fn needs_mark(claimant: Option<Claimant>, may_take_over: bool) -> bool {
+    claimant == Some(Claimant::Older) || !may_take_over
+}
+
+/// Checks that a VM has the mark of a machine.
+pub(super) fn check_mark(machine: &DCSMachine, vm: &v1::Machine) -> Result<(), MachineError> {
+    let key = ObjectKey::of(machine);
+    if vm
+        .owner
+        .as_ref()
+        .is_some_and(|mark| mark.resource == key.to_string())
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "VM {} is not known to belong to DCSMachine {}, so the rule is not changed; follow the \
+         conditions of that DCSMachine",
+        vm.urn, key.name
+    );
+    Err(MachineError::new(Reason::Conflict, message))
 }
 
 /// Returns the delay before the placement of the VMs is checked again.
@@ -392,5 +418,28 @@ mod tests {
             placement_poll_interval(Some(&reported("False", "2026-01-01T00:08:00Z")), now),
             LATER
         );
+    }
+
+    #[test]
+    fn only_its_own_mark_lets_a_doubtful_machine_join_a_rule() {
+        assert!(needs_mark(Some(Claimant::Older), true));
+        assert!(needs_mark(None, false));
+        assert!(!needs_mark(Some(Claimant::Younger), true));
+        let machine = machine("m", "a", (labels::CONTROL_PLANE, ""), "");
+        for (resource, joins) in [
+            (Some("team/m"), true),
+            (Some("other/m"), false),
+            (None, false),
+        ] {
+            let owner = resource.map(|resource| v1::Owner {
+                resource: resource.to_owned(),
+                ..v1::Owner::default()
+            });
+            let vm = v1::Machine {
+                owner,
+                ..v1::Machine::default()
+            };
+            assert_eq!(check_mark(&machine, &vm).is_ok(), joins, "{resource:?}");
+        }
     }
 }
