@@ -309,10 +309,11 @@ impl Site {
         }
     }
 
-    /// Deletes a volume. Returns whether there is one.
-    pub fn lose_volume(&self) -> bool {
+    /// Deletes one of these volumes. Returns whether one exists.
+    pub fn lose_volume(&self, urns: &[&str]) -> bool {
         let state = &mut *self.state.lock();
-        let Some((urn, _)) = state.volumes.iter().find(|(_, volume)| volume.usable) else {
+        let mut usable = state.volumes.iter().filter(|(_, volume)| volume.usable);
+        let Some((urn, _)) = usable.find(|(urn, _)| urns.contains(&urn.as_str())) else {
             return false;
         };
         let urn = urn.clone();

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     kinds::{CLUSTER, DCS_MACHINE, DCS_POOL},
     models::site::Defect,
-    store::text,
+    store::{items, text},
 };
 
 const CREATE: &str = "CreateVolume";
@@ -22,7 +22,7 @@ pub(super) const CASES: &[Case] = &[
     Case::anytime(
         DCS_POOL,
         "VolumeLost",
-        |story| story.site.lose_volume(),
+        lose_known_volume,
         |story, problem| {
             let urn = problem.last_urn();
             story.user.edit_object(DCS_POOL, "pool", |pool| {
@@ -223,6 +223,15 @@ fn change_new_volume(story: &Story<'_>, change: impl FnOnce(&mut v1::Volume)) ->
             .map(change)
             .is_some()
     })
+}
+
+/// Deletes a volume that the pool lists. Any other has no data yet, and is created again.
+fn lose_known_volume(story: &Story<'_>) -> bool {
+    let pool = story.get(DCS_POOL, "pool");
+    let urns: Vec<_> = items(&pool, "/status/persistentDiskStatus")
+        .map(|disk| text(disk, "/volumeUrn"))
+        .collect();
+    story.site.lose_volume(&urns)
 }
 
 /// Gives the added machine data disks of 10 GiB.
