@@ -10,7 +10,7 @@ use futures::FutureExt;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use self::checks::{check_finalizer, is_initialized, wait_until_updated};
+use self::checks::{check_finalizer, is_initialized, wait_until_healthy, wait_until_updated};
 use super::{Scenario, checks as common, user};
 use crate::{
     faults::RunSize,
@@ -97,7 +97,7 @@ async fn run(world: World) -> Result<(), Violation> {
         change(&world, &random, &mut configuration).await?;
     }
     user::make_mistakes(&world, mistakes::ALL, &configuration.replicas).await?;
-    wait_until_updated(&world, configuration.replicas).await?;
+    wait_until_healthy(&world, configuration.replicas).await?;
     common::check_idle(&world).await?;
     let user = user::User {
         world: &world,

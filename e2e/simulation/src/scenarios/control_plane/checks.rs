@@ -79,6 +79,19 @@ pub(super) async fn wait_until_updated(world: &World, replicas: u64) -> Result<(
         .await
 }
 
+/// Like [`wait_until_updated`], but first waits for the remediation of each stopped kubelet.
+pub(super) async fn wait_until_healthy(world: &World, replicas: u64) -> Result<(), Violation> {
+    let have_kubelets = || {
+        let mut running = world.workload.running().into_iter();
+        let stopped = running.find(|host| !world.workload.has_kubelet(host));
+        stopped.map_or(Ok(()), |host| Err(format!("{host} has no kubelet")))
+    };
+    world
+        .wait_until("converges", TIMEOUT, have_kubelets)
+        .await?;
+    wait_until_updated(world, replicas).await
+}
+
 fn of_control_plane(store: &Store, kind: Kind) -> Vec<Arc<Value>> {
     let is_lost = |object: &Value| {
         let host = store

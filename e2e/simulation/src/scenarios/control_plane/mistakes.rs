@@ -6,7 +6,10 @@ use futures::FutureExt;
 use kube_model::Propagation;
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, checks::wait_until_updated};
+use super::{
+    TIMEOUT,
+    checks::{wait_until_healthy, wait_until_updated},
+};
 use crate::{
     journal::{Done, Violation},
     kinds::{
@@ -54,19 +57,7 @@ async fn keeping_machines(
             .map(|object| text(&object, "/metadata/uid").to_owned())
             .collect::<Vec<_>>()
     };
-    // A kubelet that has stopped earlier costs its Machine by right.
-    let have_kubelets = || {
-        let workload = &user.world.workload;
-        let stopped = workload
-            .running()
-            .into_iter()
-            .find(|host| !workload.has_kubelet(host));
-        stopped.map_or(Ok(()), |host| Err(format!("{host} has no kubelet")))
-    };
-    user.world
-        .wait_until("converges", TIMEOUT, have_kubelets)
-        .await?;
-    wait_until_updated(user.world, replicas).await?;
+    wait_until_healthy(user.world, replicas).await?;
     let before = uids();
     mistake.await?;
     user.look_away().await;
