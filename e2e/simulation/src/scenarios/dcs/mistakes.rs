@@ -266,6 +266,15 @@ async fn share_pool(user: &User<'_>, state: &State) -> Done {
     create_cluster_objects(&user.world.user, "d", false)?;
     create_machine_of(&user.world.user, &new_name(state, "d"), "d", "pool");
     user.look_away().await;
+    // Core deletes nothing with a Cluster that it has never seen.
+    let is_owned = || {
+        let infra = user.world.user.get(DCS_CLUSTER, "d").unwrap_or_default();
+        let owner = infra["metadata"].get("ownerReferences");
+        owner.map(drop).ok_or("DCSCluster d has no owner".into())
+    };
+    user.world
+        .wait_until("converges", TIMEOUT, is_owned)
+        .await?;
     user.delete(CLUSTER, "d", user.any_policy());
     wait_until_gone(user, CLUSTER, "d").await?;
     wait_until_gone(user, DCS_CLUSTER, "d").await?;
