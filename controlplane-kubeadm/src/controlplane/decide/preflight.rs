@@ -6,7 +6,7 @@ use cluster_api::messages::{HAS_SERVED, NOT_A_NODE};
 use super::{
     super::facts::{Facts, MachineFact},
     members,
-    projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
+    projection::{Change, can_etcd_spare, has_etcd_quorum_after, has_healthy_components_after},
 };
 use crate::api::names::{SERVED, machine};
 
@@ -135,11 +135,10 @@ pub fn scale_down(facts: &Facts, leaving: &MachineFact) -> PreflightCheckResults
     // A Machine that never became a Node runs no component. Its removal must not wait for another
     // Machine like it. Nor must that of an outdated Machine whose components have failed, as long
     // as etcd keeps its quorum.
-    let keeps_quorum =
-        |node: &String| !facts.managed_etcd() || has_etcd_quorum_after(facts, Change::Remove(node));
     let is_broken = !leaving.is_up_to_date()
         && members::is_broken(facts, leaving)
-        && leaving.node.as_ref().is_some_and(keeps_quorum);
+        && leaving.node.is_some()
+        && (!facts.managed_etcd() || can_etcd_spare(facts, leaving));
     let carries_nothing = (members::failed_to_join(facts, leaving) || is_broken)
         && has_healthy_components_after(facts, Change::Remove(&leaving.name));
     if carries_nothing {

@@ -26,7 +26,24 @@ pub fn has_healthy_components_after(facts: &Facts, change: Change<'_>) -> bool {
 
 /// Returns whether a quorum of healthy voters would remain. False while any member is still
 /// joining.
+///
+/// etcd also lists members that have stopped, and they count here. It refuses the removal of a
+/// member itself if too few others are connected.
 pub fn has_etcd_quorum_after(facts: &Facts, change: Change<'_>) -> bool {
+    has_quorum_of(facts, change, |_| true)
+}
+
+/// Returns whether etcd is known not to need a Machine. The provider deletes no other Machine of
+/// its own accord: of two silent Nodes, it might choose the one whose member still runs.
+pub fn can_etcd_spare(facts: &Facts, leaving: &MachineFact) -> bool {
+    let has_failed = leaving.is_false(machine::ETCD_POD);
+    let counts = |other: &MachineFact| has_failed || other.has_ready_etcd_pod;
+    let keeps_quorum = |node| has_quorum_of(facts, Change::Remove(node), counts);
+    leaving.node.as_deref().is_none_or(keeps_quorum)
+}
+
+/// Counts the healthy voters among the Machines that `counts` selects.
+fn has_quorum_of(facts: &Facts, change: Change<'_>, counts: impl Fn(&MachineFact) -> bool) -> bool {
     let Some(view) = facts.etcd.view() else {
         return false;
     };
@@ -60,7 +77,7 @@ pub fn has_etcd_quorum_after(facts: &Facts, change: Change<'_>) -> bool {
             Some(owner) if owner.deleting.is_some() => {
                 owner.has_ready_etcd_pod && !member.learner && member.alarms.is_empty()
             }
-            Some(owner) => owner.is_true(machine::ETCD_MEMBER),
+            Some(owner) => owner.is_true(machine::ETCD_MEMBER) && counts(owner),
             // No Machine is known for this Node: it was deleted, or core Cluster API has yet to
             // find the Node, and may never do so. Nothing proves that the member is healthy.
             None => false,

@@ -11,7 +11,7 @@ use cluster_api::{
 use super::{
     super::facts::{Facts, MachineFact, RemediationData},
     Decision, LeadershipTransfer, Step, members, plan_leadership_transfer, preflight,
-    projection::{Change, has_etcd_quorum_after, has_healthy_components_after},
+    projection::{Change, can_etcd_spare, has_etcd_quorum_after, has_healthy_components_after},
     upgrade,
 };
 use crate::api::names::{machine, reason};
@@ -208,6 +208,19 @@ fn check_remediation(facts: &Facts, broken: &MachineFact) -> Result<Permitted, C
         && !has_etcd_quorum_after(facts, Change::Remove(node))
     {
         return refused("Etcd would lose quorum");
+    }
+    if !can_etcd_spare(facts, broken) {
+        let doubtful: Vec<_> = facts
+            .machines
+            .iter()
+            .filter(|other| other.name != broken.name && !other.has_ready_etcd_pod)
+            .map(|other| other.name.as_str())
+            .collect();
+        return refused(&format!(
+            "Etcd may lose quorum, because it is not known to run on {}: repair one of the \
+             machines, or delete the Machine whose VM is down",
+            doubtful.join(", ")
+        ));
     }
     match plan_leadership_transfer(facts, broken) {
         Ok(leadership_transfer) => Ok(Permitted {

@@ -306,7 +306,7 @@ async fn change(
                 json!({"spec": {"version": version}}),
             );
         }
-        1 if has_three && configuration.has_health_check => world.workload.power_off(machine),
+        1 if has_three && configuration.has_health_check => lose_host(world, machine).await?,
         2 if has_three => world.user.delete(MACHINE, machine),
         3 => {
             world
@@ -343,6 +343,28 @@ async fn change(
             .pause(random.between(Duration::from_secs(1), Duration::from_secs(200)))
             .await;
     }
+    Ok(())
+}
+
+/// Powers a host off. If the kubelet of another one has stopped too, only a user can tell which of
+/// them still runs etcd.
+async fn lose_host(world: &World, name: &str) -> Result<(), Violation> {
+    let workload = &world.workload;
+    workload.power_off(name);
+    if workload
+        .running()
+        .iter()
+        .all(|host| workload.has_kubelet(host))
+    {
+        return Ok(());
+    }
+    let asks_for_help = || {
+        let status = world.user.get(MACHINE, name).unwrap_or_default()["status"].to_string();
+        let has_advice = status.contains("delete the Machine whose VM is down");
+        has_advice.then_some(()).ok_or(status)
+    };
+    world.wait_until("advice", TIMEOUT, asks_for_help).await?;
+    world.user.delete(MACHINE, name);
     Ok(())
 }
 

@@ -30,6 +30,27 @@ fn remediates_a_machine_unless_etcd_would_lose_quorum() {
 }
 
 #[test]
+fn does_not_guess_which_of_two_silent_machines_still_runs_etcd() {
+    let mut facts = settled(3);
+    for silent in &mut facts.machines[1..] {
+        unhealthy(silent);
+        silent.has_ready_etcd_pod = false;
+    }
+    let refused = next(&facts);
+    assert!(!matches!(refused.next, Ok(Step::Remediate { .. })));
+    let update = refused.owner_remediated["m2"].clone().unwrap();
+    assert!(
+        update.message.contains("not known to run on m3:"),
+        "{update:?}"
+    );
+
+    set(&mut facts.machines[2], machine::ETCD_POD, false, "Failed");
+    assert!(
+        matches!(next(&facts).next, Ok(Step::Remediate { record, .. }) if record.machine == "m3")
+    );
+}
+
+#[test]
 fn remediates_only_a_single_machine_before_initialization() {
     let mut facts = Facts {
         initialized: false,
