@@ -9,9 +9,13 @@ use crate::{
     v1beta2::Cluster,
 };
 
+/// Annotations that pause an object. `clusterctl move` sets the second before it deletes an object
+/// that it has copied. It has paused the Cluster by then, but a cache may not show that yet.
+const ANNOTATIONS: [&str; 2] = [labels::PAUSED, labels::DELETE_FOR_MOVE];
+
 /// Returns whether an object is paused, by `spec.paused` of its Cluster or by its own annotation.
 pub fn is_paused(cluster: Option<&Cluster>, meta: &ObjectMeta) -> bool {
-    cluster.is_some_and(|cluster| cluster.spec.paused == Some(true)) || has_annotation(meta)
+    cluster.is_some_and(|cluster| cluster.spec.paused == Some(true)) || annotation(meta).is_some()
 }
 
 /// Returns the `Paused` condition of an object.
@@ -21,8 +25,8 @@ pub fn condition(cluster: Option<&Cluster>, meta: &ObjectMeta) -> ConditionUpdat
     if by_cluster {
         causes.push("Cluster spec.paused is set to true".to_owned());
     }
-    if has_annotation(meta) {
-        causes.push(format!("it has the {} annotation", labels::PAUSED));
+    if let Some(name) = annotation(meta) {
+        causes.push(format!("it has the {name} annotation"));
     }
     if causes.is_empty() {
         ConditionUpdate::new(types::PAUSED, Status::False, "NotPaused", "")
@@ -31,8 +35,9 @@ pub fn condition(cluster: Option<&Cluster>, meta: &ObjectMeta) -> ConditionUpdat
     }
 }
 
-fn has_annotation(meta: &ObjectMeta) -> bool {
-    meta.annotations
-        .as_ref()
-        .is_some_and(|annotations| annotations.contains_key(labels::PAUSED))
+fn annotation(meta: &ObjectMeta) -> Option<&'static str> {
+    let annotations = meta.annotations.as_ref()?;
+    ANNOTATIONS
+        .into_iter()
+        .find(|name| annotations.contains_key(*name))
 }

@@ -336,8 +336,7 @@ impl Reconciler for ControlPlaneReconciler {
             )));
         };
         // `clusterctl move` removes the finalizer just before it deletes the object.
-        let is_leaving = paused::is_paused(Some(&cluster), &control_plane.metadata)
-            && control_plane.annotations().contains_key(DELETE_FOR_MOVE);
+        let is_leaving = control_plane.annotations().contains_key(DELETE_FOR_MOVE);
         if !deleting
             && !is_leaving
             && !control_plane

@@ -20,7 +20,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use cluster_api::{
     labels::{CLUSTER_NAME, CONTROL_PLANE},
-    v1beta2::{ContractReference, Machine},
+    v1beta2::{Cluster, ContractReference, Machine},
 };
 use kube::{ResourceExt, api::ListParams};
 use kubeadm::api::v1beta2 as bootstrap;
@@ -216,10 +216,7 @@ impl Actor {
 
     /// Fails if Machines were created or deleted that the cache does not show. After a silent
     /// watch, a step could remove the etcd member of a new Machine, or add one Machine too many.
-    pub(super) async fn confirm_machines(
-        &self,
-        observed: &ManagementState,
-    ) -> Result<(), ReconcileError> {
+    async fn confirm_machines(&self, observed: &ManagementState) -> Result<(), ReconcileError> {
         let states = |machines: &[Arc<Machine>]| {
             let labelled = machines.iter().filter(|machine| {
                 machine.is_control_plane() && machine.labels().contains_key(CLUSTER_NAME)
@@ -235,6 +232,28 @@ impl Actor {
             ErrorCategory::Conflict,
             "the cache does not have the current Machines yet",
         ))
+    }
+
+    /// Fails if the Cluster is paused although the cache does not show it. The Machines that
+    /// `clusterctl move` deletes still run, and must keep their etcd members.
+    async fn confirm_not_paused(&self, observed: &ManagementState) -> Result<(), ReconcileError> {
+        let clusters = self.writer.api::<Cluster>(&observed.desired.namespace);
+        let cluster = clusters.get(&observed.cluster.name_any()).await?;
+        if cluster.spec.paused == Some(true) {
+            return Err(ReconcileError::transient(
+                "the cache does not show the pause of the Cluster yet",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Fails unless the API server agrees with the caches on which a step was chosen.
+    pub(super) async fn confirm_caches(
+        &self,
+        observed: &ManagementState,
+    ) -> Result<(), ReconcileError> {
+        self.confirm_machines(observed).await?;
+        self.confirm_not_paused(observed).await
     }
 
     /// Deletes all Machines of a control plane that is being deleted.
@@ -460,7 +479,7 @@ impl ControlPlaneReconciler {
                 .get(key)
                 .is_some_and(|retained| retained.is_new);
             if scale_up.is_none() && !(is_new && scale_up::is_first_creation(observed, step)) {
-                self.actor.confirm_machines(observed).await?;
+                self.actor.confirm_caches(observed).await?;
             }
             tracing::info!(?step, "Performing a step.");
         }

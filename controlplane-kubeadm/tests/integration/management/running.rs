@@ -111,6 +111,30 @@ async fn records_only_a_remediation_in_progress_on_the_new_machine(
     );
 }
 
+#[rstest]
+#[case::moved(true, 3)]
+#[case::lost(false, 2)]
+#[tokio::test(start_paused = true)]
+async fn keeps_the_member_of_a_moved_machine_although_the_cache_lacks_the_pause(
+    #[case] is_paused: bool,
+    #[case] members: usize,
+) {
+    let world = started(3);
+    let last = world.run_machines(3).await.remove(2);
+    sleep(Duration::from_secs(60)).await;
+    world.freeze_cached_clusters();
+    world.patch(CLUSTERS, "c", "", json!({"spec": {"paused": is_paused}}));
+    world.patch(
+        MACHINES,
+        &last,
+        "",
+        json!({"metadata": {"finalizers": null}}),
+    );
+    world.delete(MACHINES, &last);
+    sleep(Duration::from_secs(120)).await;
+    assert_eq!(world.workload.etcd.lock().view.members.len(), members);
+}
+
 /// The member list was read before, when the Machine had no member.
 #[tokio::test(start_paused = true)]
 async fn keeps_a_deleted_machine_that_just_joined_until_its_etcd_member_is_removed() {

@@ -4,7 +4,7 @@ use std::{
     ops::Deref,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -22,6 +22,7 @@ use manager::testing;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::sleep};
+use tower::{ServiceExt, service_fn};
 
 use super::workload::{Connections, Workload};
 
@@ -49,6 +50,8 @@ pub struct World {
     /// Verb and resource of each request of the provider, and whether it failed.
     pub requests: Arc<Mutex<Vec<(String, bool)>>>,
     pub workload: Workload,
+    /// Whether lists and watches of Clusters get no answer.
+    are_clusters_stale: Arc<AtomicBool>,
     process: Option<JoinHandle<()>>,
 }
 
@@ -105,6 +108,7 @@ impl World {
             refusals,
             requests,
             workload: Workload::new(),
+            are_clusters_stale: Arc::default(),
             process: None,
         };
         for definition in others {
@@ -169,7 +173,20 @@ impl World {
     /// Starts the provider, and stops a running one first.
     pub fn start(&mut self) {
         let client = |server: &Arc<Server>| {
-            Client::new(HttpServer::new(Arc::clone(server), "v1.36.3"), "default")
+            let server = HttpServer::new(Arc::clone(server), "v1.36.3");
+            let are_clusters_stale = Arc::clone(&self.are_clusters_stale);
+            let service = service_fn(move |request: http::Request<kube::client::Body>| {
+                let is_held = are_clusters_stale.load(Ordering::Relaxed)
+                    && request.uri().path().ends_with("/clusters");
+                let answer = server.clone().oneshot(request);
+                async move {
+                    if is_held {
+                        std::future::pending::<()>().await;
+                    }
+                    answer.await
+                }
+            });
+            Client::new(service, "default")
         };
         let mut manager = testing::manager(
             IDENTITY,
@@ -191,6 +208,12 @@ impl World {
         self.process = Some(tokio::spawn(async move {
             manager.run_embedded().await.unwrap();
         }));
+    }
+
+    /// Keeps later changes of Clusters from the cache of the provider.
+    pub fn freeze_cached_clusters(&self) {
+        self.are_clusters_stale.store(true, Ordering::Relaxed);
+        self.objects.0.close_watches();
     }
 
     pub fn stop(&mut self) {

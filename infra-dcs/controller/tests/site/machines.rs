@@ -247,3 +247,34 @@ async fn retained_vm_of_a_deleted_machine_is_reported() {
     assert!(world.claims()["10.0.0.7"].retained);
     assert!(world.has_event("DCSMachine", "m", "VMRetained"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn moved_machine_keeps_its_vm_although_its_cluster_does_not_look_paused() {
+    let world = World::new();
+    creating(&world, &[]);
+    world.site.lock().machines = vec![v1::Machine {
+        urn: "urn:vm".to_owned(),
+        name: "m".to_owned(),
+        ..v1::Machine::default()
+    }];
+    let moved = json!({
+        "metadata": {"annotations": {labels::DELETE_FOR_MOVE: ""}},
+        "spec": {"vmUrn": "urn:vm"},
+    });
+    world.change::<DCSMachine>("m", moved);
+    let before = record(&world);
+    world.delete_machine("m");
+    world.start();
+    tokio::time::sleep(std::time::Duration::from_secs(600)).await;
+    let status = world.get::<DCSMachine>("m").unwrap().status.unwrap();
+    let paused = api::condition(&status.conditions, "Paused").unwrap();
+    assert!(
+        paused
+            .message
+            .as_ref()
+            .unwrap()
+            .contains(labels::DELETE_FOR_MOVE)
+    );
+    assert_eq!(record(&world), before);
+    assert_eq!(world.site.lock().machines.len(), 1);
+}

@@ -207,7 +207,7 @@ impl ControlPlaneReconciler {
         let Some(step) = &decision.step else {
             return Ok(());
         };
-        self.actor.confirm_machines(observed).await?;
+        self.actor.confirm_caches(observed).await?;
         tracing::info!(
             restore = restore.name_any(),
             ?step,
