@@ -123,7 +123,7 @@ pub struct ServeArgs {
         default_value = "10.77.0.1:5000"
     )]
     registry_listen: SocketAddr,
-    /// Load balancer, as ADDRESS:PORT=BACKEND[:PORT],… It checks /healthz of its backends. Can be
+    /// Load balancer, as ADDRESS:PORT=BACKEND[:PORT],… It checks /readyz of its backends. Can be
     /// repeated
     #[arg(long = "load-balancer", value_name = "SPEC")]
     load_balancers: Vec<LoadBalancerSpec>,

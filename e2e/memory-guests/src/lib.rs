@@ -31,6 +31,7 @@ mod etcd;
 mod files;
 mod guest;
 mod kubeadm;
+mod leaving;
 mod link;
 mod manifest;
 mod network;

@@ -141,3 +141,38 @@ async fn machine_boots_from_its_disk_after_restart_of_simulator() {
         .await;
     cluster.client.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_server_leaves_its_load_balancer_only_with_the_unit() {
+    let cluster = Cluster::empty().await;
+    let configuration = init(&cluster.endpoint());
+    let mut document = machine(
+        "cp-1",
+        &cluster.address(1),
+        "init",
+        &configuration,
+        Some(&cluster.pki),
+    );
+    document["storage"]["files"]
+        .as_array_mut()
+        .unwrap()
+        .push(json!({
+            "path": "/etc/systemd/system/kubeadm-stop-api-server.service",
+            "contents": {"source": "data:,"},
+        }));
+    cluster.boot("cp-1", &document).await;
+    cluster.join("cp-2", 2, true).await;
+    assert!(cluster.is_ready(1).await);
+
+    for node in ["cp-2", "cp-1"] {
+        cluster
+            .annotate_node(node, "controlplane.cluster.x-k8s.io/leaving")
+            .await;
+    }
+    cluster
+        .until("cp-1 is not ready", async || !cluster.is_ready(1).await)
+        .await;
+    assert_eq!(cluster.write("meanwhile").await.0, Ok(()));
+    assert!(cluster.is_ready(2).await);
+    cluster.client.end().await;
+}

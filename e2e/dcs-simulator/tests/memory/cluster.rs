@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// Creates a VM that boots from a document, and waits until kubeadm has finished.
-    async fn boot(&self, name: &str, document: &Value) {
+    pub async fn boot(&self, name: &str, document: &Value) {
         self.create(name, document).await;
         self.prints(name, &format!("{name} login:")).await;
     }
@@ -205,6 +205,34 @@ impl Cluster {
             }
             _ => Value::Null,
         }
+    }
+
+    pub async fn annotate_node(&self, name: &str, annotation: &str) {
+        let url = format!("https://{}/api/v1/nodes/{name}", self.endpoint());
+        let request = self
+            .admin
+            .patch(url)
+            .header("content-type", "application/merge-patch+json");
+        let patch = json!({"metadata": {"annotations": {annotation: "set"}}});
+        request
+            .json(&patch)
+            .send()
+            .await
+            .unwrap()
+            .error_for_status()
+            .unwrap();
+    }
+
+    /// Whether the API server of a machine passes the check of a load balancer.
+    pub async fn is_ready(&self, host: u8) -> bool {
+        let url = format!("https://{}:6443/readyz", self.address(host));
+        self.admin
+            .get(url)
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .is_success()
     }
 
     pub async fn boot_id(&self, name: &str) -> Value {

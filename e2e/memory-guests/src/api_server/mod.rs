@@ -28,6 +28,7 @@ use self::requests::Requests;
 use crate::{
     clock::MachineClock,
     etcd::LocalMember,
+    leaving::Leaving,
     link::Link,
     pki::Certificate,
     tls::{self, Clients, ServerFiles},
@@ -66,6 +67,7 @@ pub struct Config<'a> {
     pub etcd: Arc<LocalMember>,
     pub ports: Arc<dyn PodPorts>,
     pub link: Link,
+    pub leaving: Leaving,
 }
 
 /// A running API server. Dropping it ends all connections.

@@ -21,6 +21,7 @@ use crate::{
     api::{Api, PODS},
     clock::MachineClock,
     etcd::LocalMember,
+    leaving::Leaving,
     pki::Certificate,
 };
 
@@ -34,6 +35,7 @@ pub struct Requests {
     clock: MachineClock,
     etcd: Arc<LocalMember>,
     ports: Arc<dyn PodPorts>,
+    leaving: Leaving,
     /// Cancelled when the API server ends.
     end: CancellationToken,
 }
@@ -46,6 +48,7 @@ impl Requests {
             clock,
             etcd,
             ports,
+            leaving,
             ..
         }: Config<'_>,
         end: CancellationToken,
@@ -56,6 +59,7 @@ impl Requests {
             clock,
             etcd,
             ports,
+            leaving,
             end,
         }
     }
@@ -77,6 +81,9 @@ impl Requests {
             now,
         ) {
             return refuse(&error);
+        }
+        if path == "/readyz" && self.leaving.is_active() {
+            return plain(StatusCode::INTERNAL_SERVER_ERROR, "[-]shutdown failed");
         }
         if ["/healthz", "/livez", "/readyz"].contains(&path) {
             let (status, text) = if self.etcd.is_healthy() {

@@ -9,11 +9,12 @@ use std::{
 
 use jiff::Timestamp;
 
-use super::{Cluster, Credential, NodeConfig, Registration};
+use super::{Cluster, Credential, NodeConfig, Registration, pod_host::PodHost};
 use crate::{
     clock::MachineClock,
     etcd::LocalMember,
     files::Files,
+    leaving::Leaving,
     link::Link,
     pki::Certificate,
     vm::{self, Vm},
@@ -76,6 +77,7 @@ pub struct RunningApiServer {
     pub address: SocketAddr,
     etcd: Arc<LocalMember>,
     link: Link,
+    leaving: Leaving,
     clock: MachineClock,
     certificate: Option<Validity>,
     client_authority: Option<Validity>,
@@ -85,18 +87,20 @@ impl RunningApiServer {
     pub fn new(
         address: SocketAddr,
         etcd: Arc<LocalMember>,
-        vm: &Vm,
+        host: &PodHost<'_>,
         certificate: &[u8],
         client_ca: &[u8],
     ) -> Self {
-        let link = vm.link.clone();
-        let clock = vm.clock.clone();
+        let link = host.vm.link.clone();
+        let leaving = host.leaving.clone();
+        let clock = host.vm.clock.clone();
         let certificate = Validity::of(certificate);
         let client_authority = Validity::of(client_ca);
         Self {
             address,
             etcd,
             link,
+            leaving,
             clock,
             certificate,
             client_authority,
@@ -132,14 +136,13 @@ impl Cluster {
         registration
     }
 
-    /// Reports API servers that have started or stopped answering, so that load balancers need not
-    /// poll.
+    /// Reports API servers whose readiness has changed, so that load balancers need not poll.
     pub fn announce(&self) {
         let mut processes = self.processes.lock();
         let answering = processes
             .api_servers
             .values()
-            .filter(|server| server.is_serving());
+            .filter(|server| server.is_serving() && !server.leaving.is_active());
         let answering: BTreeSet<SocketAddr> = answering.map(|server| server.address).collect();
         let before = std::mem::replace(&mut processes.answering, answering);
         before

@@ -152,15 +152,10 @@ fn start_api_server(
         etcd: Arc::clone(&etcd),
         ports: ports(cluster, kubelet_authority),
         link: host.vm.link.clone(),
+        leaving: host.leaving.clone(),
     };
     let server = ApiServer::start(listen(address)?, config)?;
-    let running = RunningApiServer::new(
-        address,
-        Arc::clone(&etcd),
-        host.vm,
-        &certificate,
-        &client_ca,
-    );
+    let running = RunningApiServer::new(address, Arc::clone(&etcd), host, &certificate, &client_ca);
     Ok(Process::ApiServer {
         address,
         etcd,

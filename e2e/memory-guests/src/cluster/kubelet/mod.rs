@@ -23,6 +23,7 @@ use crate::{
     api_server::is_bootstrap_token,
     cidr::Cidr,
     files::Files,
+    leaving::Leaving,
     pki::{Certificate, Leaf},
     vm::Vm,
 };
@@ -41,6 +42,7 @@ pub struct Kubelet {
     /// Address of the machine.
     pub address: IpAddr,
     pub boot_id: Uuid,
+    leaving: Leaving,
     config: Mutex<Option<Arc<NodeConfig>>>,
     state: Mutex<State>,
 }
@@ -84,6 +86,7 @@ impl Kubelet {
             files,
             address,
             boot_id: Uuid::new_v4(),
+            leaving: Leaving::default(),
             config: Mutex::default(),
             state: Mutex::default(),
         })
@@ -229,6 +232,7 @@ impl Kubelet {
         }
         let api = cluster.api("kubelet");
         if let Some(node) = self.update_node(&mut state, &config, &api) {
+            self.leaving.observe(&self.files, &node);
             self.update_mirror_pods(&state, &api, &node);
             self.run_pods(&mut state, &api, &node);
         }
@@ -243,6 +247,7 @@ impl Kubelet {
         let host = PodHost {
             vm: &self.vm,
             files: &self.files,
+            leaving: &self.leaving,
             clusters: &self.clusters,
             authority: &config.authority,
         };
