@@ -161,7 +161,9 @@ impl Network {
 
     /// Handles a watch event of a Cluster.
     pub fn receive_cluster(&self, event: &[u8]) {
-        let is_paused = event.windows(PAUSED.len()).any(|part| part == PAUSED);
+        let contains = |text: &[u8]| event.windows(text.len()).any(|part| part == text);
+        // The event of a deletion has the last state, which is not that of a successor.
+        let is_paused = contains(PAUSED) && !contains(br#""type":"DELETED""#);
         let mut since = self.paused_since.lock();
         *since = if is_paused {
             since.or_else(|| Some(Instant::now()))

@@ -341,7 +341,7 @@ impl Model for Core {
 }
 
 /// Returns the UID of an object's controller.
-fn controller(object: &Value) -> Option<&str> {
+pub fn controller(object: &Value) -> Option<&str> {
     items(object, "/metadata/ownerReferences").find(|owner| owner["controller"] == true)?["uid"]
         .as_str()
 }

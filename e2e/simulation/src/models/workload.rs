@@ -321,6 +321,13 @@ impl WorkloadCluster {
         state.hosts.contains_key(host) && state.is_reachable(host)
     }
 
+    /// Returns a host that runs without a kubelet.
+    pub fn without_kubelet(&self) -> Option<String> {
+        self.running()
+            .into_iter()
+            .find(|host| !self.has_kubelet(host))
+    }
+
     /// Whether the static Pods of a host can be reached.
     pub fn has_pods(&self, host: &str) -> bool {
         let state = self.state.lock();

@@ -130,7 +130,7 @@ pub async fn check_idle(world: &World) -> Result<(), Violation> {
     sleep(IDLE_TIME).await;
     world.faults.set_suspended(false);
     let entries = world.journal.entries();
-    if let Some(entry) = entries[before..].iter().find(|entry| is_write(entry)) {
+    if let Some(entry) = needless_write(&entries[..before], &entries[before..]) {
         return Err(Violation::new("I7", format!("needless write: {entry}")));
     }
     let mut reads = BTreeMap::new();
@@ -187,6 +187,18 @@ fn is_write(entry: &Entry) -> bool {
         && !entry.is_fault
         && !call.contains("leases")
         && !READS.iter().any(|read| call.starts_with(read))
+}
+
+/// Returns the first write of an idle time, except that each earlier Event may be repeated once,
+/// when it is an hour old.
+fn needless_write<'a>(earlier: &[Entry], idle: &'a [Entry]) -> Option<&'a Entry> {
+    let is_event =
+        |entry: &Entry, outcome: &str| entry.action == "create events" && entry.outcome == outcome;
+    let mut events = earlier.iter().filter(|entry| is_event(entry, "201"));
+    idle.iter().filter(|entry| is_write(entry)).find(|entry| {
+        let is_due = |first: &Entry| first.at + Duration::from_secs(3600) <= entry.at;
+        !(is_event(entry, "409") && events.next().is_some_and(is_due))
+    })
 }
 
 /// I10: no objects of these kinds remain.

@@ -351,11 +351,7 @@ async fn change(
 async fn lose_host(world: &World, name: &str) -> Result<(), Violation> {
     let workload = &world.workload;
     workload.power_off(name);
-    if workload
-        .running()
-        .iter()
-        .all(|host| workload.has_kubelet(host))
-    {
+    if workload.without_kubelet().is_none() {
         return Ok(());
     }
     let asks_for_help = || {

@@ -82,8 +82,7 @@ pub(super) async fn wait_until_updated(world: &World, replicas: u64) -> Result<(
 /// Like [`wait_until_updated`], but first waits for the remediation of each stopped kubelet.
 pub(super) async fn wait_until_healthy(world: &World, replicas: u64) -> Result<(), Violation> {
     let have_kubelets = || {
-        let mut running = world.workload.running().into_iter();
-        let stopped = running.find(|host| !world.workload.has_kubelet(host));
+        let stopped = world.workload.without_kubelet();
         stopped.map_or(Ok(()), |host| Err(format!("{host} has no kubelet")))
     };
     world

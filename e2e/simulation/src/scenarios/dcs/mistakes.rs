@@ -19,7 +19,7 @@ use super::{
 use crate::{
     journal::{Done, Violation},
     kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE},
-    models::site::Site,
+    models::{core::controller, site::Site},
     scenarios::{
         checks, clusterctl_move,
         user::{Mistake, User},
@@ -269,7 +269,7 @@ async fn share_pool(user: &User<'_>, state: &State) -> Done {
     // Core deletes nothing with a Cluster that it has never seen.
     let is_owned = || {
         let infra = user.world.user.get(DCS_CLUSTER, "d").unwrap_or_default();
-        let owner = infra["metadata"].get("ownerReferences");
+        let owner = controller(&infra);
         owner.map(drop).ok_or("DCSCluster d has no owner".into())
     };
     user.world
@@ -408,18 +408,20 @@ async fn retain_vm(user: &User<'_>, state: &State) -> Done {
         );
     };
     request(ip);
-    let is_served = || {
+    let is_served = |item: &str| {
         let pool = user.world.user.get(DCS_POOL, "pool").unwrap_or_default();
         let served = pool["metadata"]["annotations"][dcs_controller::records::requests::SERVED]
             .as_str()
             .unwrap_or_default();
-        if served.contains(&format!("\"{ip}\"")) {
+        if served.contains(&format!("\"{item}\"")) {
             Ok(())
         } else {
             Err("the request is not served".to_owned())
         }
     };
-    user.world.wait_until("advice", TIMEOUT, is_served).await?;
+    user.world
+        .wait_until("advice", TIMEOUT, || is_served(ip))
+        .await?;
     user.world.user.merge(
         DCS_MACHINE,
         &name,
@@ -431,6 +433,10 @@ async fn retain_vm(user: &User<'_>, state: &State) -> Done {
     user.look_away().await;
     state.site.remove_vm(urn);
     request(&format!("{ip},{urn}"));
+    // A later request would replace this one.
+    user.world
+        .wait_until("advice", TIMEOUT, || is_served(urn))
+        .await?;
     settle(user).await
 }
 

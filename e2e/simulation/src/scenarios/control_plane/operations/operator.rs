@@ -21,6 +21,8 @@ use crate::{
 };
 
 const TICK: Duration = Duration::from_secs(5);
+/// Time that the provider gets to update `cluster-info` after a restore.
+const CLUSTER_INFO_DELAY: Duration = Duration::from_secs(120);
 
 impl Story<'_> {
     /// Plans are confirmed at once. Obstacles wait for some minutes, in which they must do no harm.
@@ -200,7 +202,7 @@ impl Story<'_> {
                     restored_at = None;
                 }
                 action if action == join => {
-                    return restored_at.is_some_and(|at| entry.at < at + Duration::from_secs(120));
+                    return restored_at.is_some_and(|at| entry.at < at + CLUSTER_INFO_DELAY);
                 }
                 _ => {}
             }
