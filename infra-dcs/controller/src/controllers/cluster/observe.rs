@@ -75,12 +75,9 @@ impl ClusterReconciler {
                 continue;
             };
             let is_member = urns.contains(urn) && rule::role(machine).is_some();
-            let claimant = self.caches.other_claim_to_vm(machine);
-            if is_member
-                && rule::needs_mark(claimant, may_take_over)
-                && let Some(vm) = site.find_vm(urn).await?
+            if is_member && rule::needs_mark(self.caches.other_claim_to_vm(machine), may_take_over)
             {
-                rule::check_mark(machine, &vm)?;
+                rule::check_mark(machine, &site.vm(urn).await?)?;
             }
         }
         Ok(())
