@@ -36,6 +36,8 @@ pub fn has_etcd_quorum_after(facts: &Facts, change: Change<'_>) -> bool {
 /// Returns whether etcd is known not to need a Machine. The provider deletes no other Machine of
 /// its own accord: of two silent Nodes, it might choose the one whose member still runs.
 pub fn can_etcd_spare(facts: &Facts, leaving: &MachineFact) -> bool {
+    // A kubelet that reports its etcd pod as failed or not ready leaves no doubt which Machine to
+    // choose. If that member still votes, etcd refuses its removal, and the hook keeps the VM.
     let has_failed = leaving.is_false(machine::ETCD_POD);
     let counts = |other: &MachineFact| has_failed || other.has_ready_etcd_pod;
     let keeps_quorum = |node| has_quorum_of(facts, Change::Remove(node), counts);

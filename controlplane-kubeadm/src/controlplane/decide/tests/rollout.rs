@@ -140,6 +140,16 @@ fn removes_an_outdated_machine_that_stays_broken_before_it_adds_one() {
         blocked(&broken(1, 11)).components_unhealthy,
         "the only machine stays"
     );
+    for runs_etcd in [true, false] {
+        let mut facts = broken(3, 11);
+        set(&mut facts.machines[0], machine::API_SERVER, false, "Failed");
+        facts.machines[0].has_ready_etcd_pod = runs_etcd;
+        let checked = preflight::scale_down(&facts, &facts.machines[2]);
+        assert_eq!(
+            checked.components_unhealthy, !runs_etcd,
+            "it stays if etcd may need it"
+        );
+    }
 }
 
 /// `clusterctl move` creates a Machine without the deletion that was in progress.
