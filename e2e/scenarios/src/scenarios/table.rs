@@ -77,7 +77,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Memory,
-            when: When::Always,
+            when: When::InTurn,
             needs: &[Need::InMemoryProvider],
         }],
         function: one_cluster!(upstream::in_memory::run),
@@ -250,7 +250,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Memory,
-            when: When::Always,
+            when: When::InTurn,
             needs: &[Need::Lua, Need::Flux],
         }],
         function: one_cluster!(gitops::run),
@@ -375,7 +375,7 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant {
             guests: Guests::Sandbox,
-            when: When::Always,
+            when: When::InTurn,
             needs: &[],
         }],
         function: all_clusters!(lifecycle::run),
