@@ -280,6 +280,12 @@ pub struct RemediationLimits {
 }
 
 impl Facts {
+    /// Returns the Node of a Machine, if it is known.
+    pub fn node_of(&self, machine: &MachineFact) -> Option<&NodeFact> {
+        let name = machine.node.as_ref()?;
+        self.nodes.iter().flatten().find(|node| node.name == *name)
+    }
+
     /// Returns the facts of the Machines that share one etcd.
     pub fn without_receiver(&self) -> Self {
         let mut facts = self.clone();

@@ -78,10 +78,7 @@ fn may_be_joining(facts: &Facts, machine: &MachineFact) -> bool {
 
 /// Whether the Machine's Node had enough time to join.
 fn has_old_node(facts: &Facts, machine: &MachineFact) -> bool {
-    let nodes = facts.nodes.as_deref().unwrap_or_default();
-    let node = nodes
-        .iter()
-        .find(|node| Some(&node.name) == machine.node.as_ref());
+    let node = facts.node_of(machine);
     node.is_some_and(|node| facts.now.duration_since(node.created) >= JOIN_TIMEOUT)
 }
 

@@ -50,11 +50,15 @@ pub fn machine_to_delete(facts: &Facts) -> Option<&MachineFact> {
     eligible
         .into_iter()
         .filter(|machine| machine.failure_domain == domain)
-        .min_by_key(|machine| age_order(machine))
+        .min_by_key(|machine| age_order(facts, machine))
 }
 
-fn age_order(machine: &MachineFact) -> (jiff::Timestamp, &str) {
-    (machine.created, &machine.name)
+/// Sorts the oldest machine first. `clusterctl move` creates Machines again in any order, but their
+/// Nodes keep their age.
+fn age_order<'a>(facts: &Facts, machine: &'a MachineFact) -> impl Ord + use<'a> {
+    let node = facts.node_of(machine);
+    let since = node.map_or(machine.created, |node| node.created.min(machine.created));
+    (since, machine.created, &machine.name)
 }
 
 /// Returns the candidates for removal: the first of these groups that is not empty.
@@ -109,7 +113,7 @@ fn fullest_failure_domain(facts: &Facts, eligible: &[&MachineFact]) -> String {
     if let Some(misplaced) = eligible
         .iter()
         .filter(unknown)
-        .min_by_key(|machine| age_order(machine))
+        .min_by_key(|machine| age_order(facts, machine))
     {
         return misplaced.failure_domain.clone();
     }

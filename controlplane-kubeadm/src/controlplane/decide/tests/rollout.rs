@@ -177,6 +177,20 @@ fn continues_a_deletion_that_a_move_interrupted() {
     assert_eq!(next(&facts).next, Ok(expected));
 }
 
+/// After a move, neither `rollout.after` nor a status shows at once which Machine is outdated.
+#[test]
+fn scales_down_the_machine_with_the_oldest_node_after_a_move() {
+    let mut facts = Facts {
+        replicas: 1,
+        ..settled(2)
+    };
+    for machine in &mut facts.machines {
+        machine.created = now();
+    }
+    facts.nodes.as_mut().unwrap()[0].created = now() - 1.minutes();
+    assert!(matches!(next(&facts).next, Ok(Step::Delete { machine, .. }) if machine == "m2"));
+}
+
 #[test]
 fn keeps_the_only_machine_whose_node_is_not_known() {
     for initialized in [true, false] {
