@@ -120,3 +120,28 @@ fn reports_write_of_idle_provider() {
     assert_eq!(write("user"), None);
     assert_eq!(write("bootstrap-kubeadm-0"), Some("I7"));
 }
+
+#[rstest]
+#[case::repeated(3600, "409", 1, false)]
+#[case::too_early(3599, "409", 1, true)]
+#[case::twice(3600, "409", 2, true)]
+#[case::another(3600, "201", 1, true)]
+fn permits_one_repetition_of_an_event_after_an_hour(
+    #[case] seconds: u64,
+    #[case] outcome: &str,
+    #[case] count: usize,
+    #[case] is_needless: bool,
+) {
+    let event = |seconds, outcome: &str| Entry {
+        at: Duration::from_secs(seconds),
+        actor: "infrastructure-dcs-0".into(),
+        action: "create events".to_owned(),
+        outcome: outcome.to_owned(),
+        is_fault: false,
+    };
+    let idle = vec![event(seconds, outcome); count];
+    assert_eq!(
+        needless_write(&[event(0, "201")], &idle).is_some(),
+        is_needless
+    );
+}
