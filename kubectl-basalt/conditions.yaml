@@ -188,7 +188,7 @@ DCSCluster:
       cause: The site refused a step with an unknown error, or accepted it without effect.
       cure: >-
         If it lasts, look up the step of the message on the page "Real sites" of the manual, which has other ways.
-        `basalt-dcs-adapter check --create` tries the steps without a cluster.
+        `kubectl basalt site check --create` tries the steps without a cluster.
     SiteThrottled: &site-throttled
       waits: time
       cause: The site limits the number of calls. The provider retries the call.

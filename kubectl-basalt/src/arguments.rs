@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use kubectl_basalt::{images::ImageRegistry, new, object::ObjectReference};
+use kubectl_basalt::{
+    access::read::Connection, class, images::ImageRegistry, new, object::ObjectReference,
+};
 
 /// A kind that can be named on the command line.
 struct Kind {
@@ -51,8 +53,8 @@ const KINDS: &[Kind] = &[
 
 /// Write, preview, explain and restore Cluster API clusters on DCS.
 ///
-/// Only `backup`, `restore` and `rotate` change a cluster. Only `new`, `plan`, `orphans`, and
-/// `doctor` with `--sites` or `--network` read Secrets.
+/// Only `backup`, `restore` and `rotate` change a cluster. Only `new`, `plan`, `orphans`, `site`,
+/// `report`, and `doctor` with `--sites` or `--network` read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]
@@ -132,6 +134,30 @@ pub enum Command {
                       could not be read."
     )]
     Orphans(Scope),
+    /// Check a site, or import a node image there, with the provider's adapter
+    ///
+    /// These commands need the rights to get the Secret of the site, and to execute commands in the
+    /// Pod of the provider. Write --namespace and the other flags of the plugin before those of the
+    /// adapter.
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  kubectl basalt site check\n  \
+        kubectl basalt site check --create --address 10.0.1.99 --mask 24 --gateway 10.0.1.1\n  \
+        kubectl basalt site import 10.0.0.5:/export/NAME.ovf --datastore ds-san-1\n\n\
+        Exit codes: 0 after success, 1 if the adapter reports a problem, 2 after other errors.")]
+    Site(SiteCommand),
+    /// Write one archive to attach to the report of a problem
+    ///
+    /// It has versions, conditions, Events, the logs of the providers, the consoles of machines and
+    /// the responses of the sites. It has no Secret and no spec, and passwords, keys and tokens are
+    /// removed from all texts. Names and addresses remain. The archive lists what you may not read.
+    Report {
+        /// File to write
+        #[arg(long, value_name = "FILE", default_value = "basalt-report.tar.gz")]
+        archive: PathBuf,
+        /// Read all namespaces
+        #[arg(short = 'A', long)]
+        all_namespaces: bool,
+    },
     /// Take a snapshot of a cluster's etcd now, and wait until it is verified
     ///
     /// The cluster needs an `EtcdBackup`, which names the store and the key.
@@ -189,6 +215,28 @@ pub enum Command {
         kubectl basalt images push images.tar\n\n\
         Exit codes: 0 after success, 2 after errors.")]
     Images(Images),
+}
+
+#[derive(Subcommand)]
+pub enum SiteCommand {
+    /// List what the site offers, and what prevents the creation of machines. With --create, try
+    /// one VM
+    Check(AdapterCall),
+    /// Create a VM template from an OVF package on a share. It is safe to repeat
+    Import(AdapterCall),
+}
+
+#[derive(Args)]
+pub struct AdapterCall {
+    /// Secret with the login for the site
+    #[arg(long, value_name = "NAME", default_value = class::CREDENTIALS_SECRET)]
+    pub credentials_secret: String,
+    /// Identity of a team, in place of a Secret
+    #[arg(long, value_name = "NAME", conflicts_with = "credentials_secret")]
+    pub identity: Option<String>,
+    /// Arguments of the adapter's command, which `-- --help` lists
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub arguments: Vec<String>,
 }
 
 #[derive(Subcommand)]
@@ -372,19 +420,6 @@ pub enum Output {
     Text,
     /// With stable names, for programs
     Json,
-}
-
-#[derive(Args)]
-pub struct Connection {
-    /// Namespace of the objects [default: that of the kubeconfig]
-    #[arg(short, long, global = true)]
-    pub namespace: Option<String>,
-    /// Path of the kubeconfig [default: that of kubectl]
-    #[arg(long, global = true)]
-    pub kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig
-    #[arg(long, global = true)]
-    pub context: Option<String>,
 }
 
 impl Options {

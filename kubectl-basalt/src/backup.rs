@@ -8,14 +8,14 @@ use kube::{
     Api, ResourceExt,
     api::{ListParams, Patch, PatchParams},
 };
-use kubectl_basalt::recovery;
+use kubectl_basalt::{
+    access::read::{self, Target},
+    recovery,
+};
 use operations::EtcdBackup;
 use serde_json::json;
 
-use crate::{
-    arguments::{Output, Scope},
-    read::{self, Target},
-};
+use crate::arguments::{Output, Scope};
 
 pub const POLL: Duration = Duration::from_secs(1);
 /// Interval of the lines that show a long wait.

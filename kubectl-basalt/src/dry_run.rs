@@ -8,6 +8,7 @@ use kube::{
     discovery::{self, Scope},
 };
 use kubectl_basalt::{
+    access::read,
     class,
     manifest::Document,
     object::kind,
@@ -18,8 +19,6 @@ use kubectl_basalt::{
     spelling,
 };
 use serde_json::{Value, json};
-
-use crate::read;
 
 /// Field manager of core Cluster API, which applies its own fields of a Cluster.
 const TOPOLOGY_MANAGER: &str = "capi-topology";

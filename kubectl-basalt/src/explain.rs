@@ -8,18 +8,18 @@ use std::{
 use anyhow::{Context, Result, anyhow};
 use jiff::Timestamp;
 use kubectl_basalt::{
+    access::{
+        read::{self, Target},
+        terminal::Lines,
+    },
     object::Objects,
     registry::Registry,
     report::Report,
     text,
-    watch::{Sample, Verdict},
+    watch::{History, Sample, Verdict},
 };
 
-use crate::{
-    arguments::{Options, Output},
-    read::{self, Target},
-    terminal::Lines,
-};
+use crate::arguments::{Options, Output};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time for which reads may fail. A cluster that manages itself replaces its own API servers.
@@ -48,12 +48,11 @@ pub async fn watch(target: &Target, options: &Options) -> Result<u8> {
     if reading.report.is_none() || reading.unreadable.is_some() {
         return print(target, options, reading.report.as_ref(), text::why);
     }
-    let mut lines = Lines::new();
-    let mut last = None;
-    let mut changed = Instant::now();
+    let mut lines = Lines::start();
+    let mut history = History::default();
     while let Some(report) = &reading.report {
         let sample = Sample::new(&reading.objects, report, Timestamp::now());
-        let unchanged_for = (last.as_ref() == Some(&sample)).then(|| changed.elapsed());
+        let unchanged_for = history.add(&sample, Instant::now());
         match sample.verdict(unchanged_for) {
             Verdict::Final => return print(target, options, Some(report), text::why),
             Verdict::Stalled => {
@@ -65,10 +64,6 @@ pub async fn watch(target: &Target, options: &Options) -> Result<u8> {
             }
             Verdict::Continue => {}
         }
-        if unchanged_for.is_none() {
-            changed = Instant::now();
-        }
-        last = Some(sample);
         reading = read_again(target, options, &registry).await?;
     }
     eprintln!("The object has been deleted.");
@@ -95,12 +90,7 @@ async fn read_again(target: &Target, options: &Options, registry: &Registry) -> 
 async fn read(target: &Target, options: &Options, registry: &Registry) -> Result<Reading> {
     let requested = options.target(&target.namespace)?;
     let namespace = options.scope.namespace(&target.namespace);
-    let mut listed = read::objects(&target.client, namespace, &read::OWNERS).await?;
-    listed.objects.extend(
-        read::optional(&target.client, namespace, &read::DETAILS)
-            .await
-            .objects,
-    );
+    let listed = read::to_explain(&target.client, namespace).await?;
     let objects = Objects::new(listed.objects);
     let errors: Vec<_> = listed.errors.iter().map(ToString::to_string).collect();
     Ok(Reading {

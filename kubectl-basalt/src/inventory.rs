@@ -1,10 +1,10 @@
 //! The names that a cluster can use at a site.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// The output of the adapter's command `inventory`, or the lists in the limits of an identity.
 /// Nothing is known about a list that is `None`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Inventory {
     /// VM templates.

@@ -1,11 +1,13 @@
 //! Finds out why a Cluster API cluster on DCS is not moving: the cause among many symptoms, and who
 //! has to act.
 //!
-//! Everything here is a pure function of objects that were read before. Objects are untyped, so
-//! that fields and kinds of newer versions do not matter.
+//! Except for [`access`], [`new`] and [`support`], everything here is a pure function of objects
+//! that were read before. Objects are untyped, so that fields and kinds of newer versions do not
+//! matter.
 
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod add_ons;
 pub mod addresses;
 pub mod cause;
@@ -25,6 +27,7 @@ pub mod recovery;
 pub mod registry;
 pub mod report;
 pub mod spelling;
+pub mod support;
 pub mod text;
 pub mod tree;
 pub mod watch;

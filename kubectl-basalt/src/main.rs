@@ -3,40 +3,39 @@
 
 #![forbid(unsafe_code)]
 
-mod adapter;
 mod air_gap;
 mod arguments;
 mod backup;
-mod client;
 mod dry_run;
 mod explain;
 mod new_file;
 mod own_cluster;
 mod preview;
-mod read;
 mod restore;
 mod rights;
 mod rotate;
+mod site;
 mod site_facts;
-mod sites;
-mod terminal;
 mod workload;
 
-use std::process::ExitCode;
+use std::{path::Path, process::ExitCode};
 
 use anyhow::Result;
 use clap::Parser;
 use jiff::Timestamp;
 use kubectl_basalt::{
+    access::{
+        adapter,
+        read::{self, Target},
+        sites,
+    },
     doctor::{Diagnosis, Facts, required_secrets},
     object::Objects,
+    support::{self, Archive},
     text,
 };
 
-use self::{
-    arguments::{Arguments, Command, Doctor, Output, Scope},
-    read::Target,
-};
+use self::arguments::{Arguments, Command, Doctor, Output, Scope};
 
 /// Exit code if the objects could not be read.
 const UNREADABLE: u8 = 2;
@@ -57,17 +56,14 @@ async fn run(arguments: &Arguments) -> Result<u8> {
     // Only the first call can succeed, and another provider would serve as well.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     // Commands of the adapter can take longer than other calls.
-    let runs_adapter = matches!(
-        arguments.command,
+    let silence = match arguments.command {
+        Command::Site(_) => adapter::LONG_TIMEOUT,
         Command::New(_)
-            | Command::Plan(_)
-            | Command::Orphans(_)
-            | Command::Doctor(Doctor { sites: true, .. })
-    );
-    let silence = if runs_adapter {
-        adapter::TIMEOUT
-    } else {
-        read::TIMEOUT
+        | Command::Plan(_)
+        | Command::Orphans(_)
+        | Command::Report { .. }
+        | Command::Doctor(Doctor { sites: true, .. }) => adapter::TIMEOUT,
+        _ => read::TIMEOUT,
     };
     let connect = || read::connect(&arguments.connection, silence);
     match &arguments.command {
@@ -93,6 +89,11 @@ async fn run(arguments: &Arguments) -> Result<u8> {
         }
         Command::Doctor(options) => doctor(&connect().await?, options).await,
         Command::Orphans(scope) => list_orphans(&connect().await?, scope).await,
+        Command::Site(command) => site::run(&connect().await?, command).await,
+        Command::Report {
+            archive,
+            all_namespaces,
+        } => report(&connect().await?, archive, *all_namespaces).await,
         Command::Backup { cluster } => backup::request(&connect().await?, cluster).await,
         Command::Backups { cluster, scope } => {
             backup::list(&connect().await?, cluster.as_deref(), scope).await
@@ -159,4 +160,22 @@ async fn list_orphans(connection: &Target, scope: &Scope) -> Result<u8> {
         Output::Text => print!("{}", report.to_text()?),
     }
     Ok(report.exit_code())
+}
+
+async fn report(target: &Target, path: &Path, all_namespaces: bool) -> Result<u8> {
+    let namespace = (!all_namespaces).then_some(target.namespace.as_str());
+    let mut archive = Archive::default();
+    eprintln!("Reading the management cluster …");
+    let objects = support::add_cluster(&mut archive, "cluster", &target.client, namespace).await?;
+    eprintln!("Reading the sites …");
+    support::add_sites(&mut archive, &target.client, &objects).await;
+    archive.write(path)?;
+    for unreadable in archive.unreadable() {
+        eprintln!("warning: the archive lacks {unreadable}");
+    }
+    println!(
+        "Wrote {}. It has names and addresses, so read it before you share it.",
+        path.display()
+    );
+    Ok(0)
 }

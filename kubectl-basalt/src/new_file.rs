@@ -8,12 +8,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use kubectl_basalt::{
+    access::{read::Target, terminal},
+    class,
     inventory::SiteFacts,
-    new::{self, Ask, Question},
+    new::{self, Ask},
     orphans::Login,
 };
 
-use crate::{arguments::New, read::Target, site_facts};
+use crate::{arguments::New, site_facts};
 
 /// Writes the file. Flags can replace everything that the management cluster would provide.
 pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
@@ -33,7 +35,7 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
             let secret = flags
                 .credentials_secret
                 .as_deref()
-                .unwrap_or("dcs-credentials");
+                .unwrap_or(class::CREDENTIALS_SECRET);
             let login = Login::new(flags.identity.clone(), &target.namespace, secret);
             site_facts::read(target, &login, saved).await
         }
@@ -46,10 +48,10 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
     for unreadable in &site.unreadable {
         eprintln!("warning: cannot read {unreadable}");
     }
-    let mut terminal = ask;
+    let mut on_terminal = terminal::ask;
     let ask = io::stdin()
         .is_terminal()
-        .then_some::<Ask<'_>>(&mut terminal);
+        .then_some::<Ask<'_>>(&mut on_terminal);
     let text = new::file(flags, &site.limits.allowed().or(site.inventory), ask)?;
     File::create_new(&path)
         .and_then(|mut created| created.write_all(text.as_bytes()))
@@ -66,24 +68,4 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
     println!("  kubectl apply --filename {file}{namespace}");
     println!("  kubectl basalt why {} --watch{namespace}", flags.name);
     Ok(0)
-}
-
-fn ask(question: &Question<'_>, problem: Option<&str>) -> Result<String> {
-    match problem {
-        Some(problem) => eprintln!("--{}: {problem}", question.flag),
-        None => eprintln!(),
-    }
-    for (choice, number) in question.choices.into_iter().flatten().zip(1..) {
-        eprintln!("{number:>4}  {choice}");
-    }
-    let optional = if question.is_optional {
-        " (optional)"
-    } else {
-        ""
-    };
-    eprint!("{}{optional}: ", question.text);
-    Ok(io::stdin()
-        .lines()
-        .next()
-        .context("the input has ended; nothing was written")??)
 }

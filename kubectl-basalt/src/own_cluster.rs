@@ -4,8 +4,7 @@ use anyhow::{Context, Result};
 use cluster_api::{labels::CLUSTER_NAME, v1beta2::Machine};
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, api::ListParams};
-
-use crate::read::Target;
+use kubectl_basalt::access::read::Target;
 
 /// Returns the Machines of a cluster.
 pub async fn machines(target: &Target, cluster: &str) -> Result<Vec<Machine>> {

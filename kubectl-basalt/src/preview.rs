@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kubectl_basalt::{
+    access::read::{self, Target},
     manifest::{self, Document},
     object::{ObjectReference, kind},
     plan::{self, Facts, Obstacle, Plan},
@@ -14,7 +15,6 @@ use kubectl_basalt::{
 use crate::{
     arguments::{self, Output},
     dry_run::{self, Outcome},
-    read::{self, Target},
     site_facts,
 };
 
@@ -67,11 +67,8 @@ async fn plan(target: &Target, documents: &[Document], options: &arguments::Plan
     let Target { client, namespace } = target;
     let saved = site_facts::saved_inventory(&options.site)?;
     let listed = read::objects(client, Some(namespace), &[read::RESOURCE_SET]).await?;
-    if let Some(error) = listed.errors.first() {
-        bail!("cannot list {error}");
-    }
     let mut facts = Facts {
-        stored: listed.objects,
+        stored: listed.complete()?,
         now: Timestamp::now(),
         ..Facts::default()
     };

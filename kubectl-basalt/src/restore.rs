@@ -7,7 +7,13 @@ use kube::{
     Api, ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams, PostParams},
 };
-use kubectl_basalt::recovery;
+use kubectl_basalt::{
+    access::{
+        read::Target,
+        terminal::{Lines, confirms},
+    },
+    recovery,
+};
 use operations::{
     EtcdRestore,
     restore::{EtcdRestoreSpec, Phase, reason},
@@ -18,8 +24,6 @@ use crate::{
     arguments::Restore,
     backup::{self, POLL},
     own_cluster,
-    read::Target,
-    terminal::{Lines, confirms},
 };
 
 pub async fn run(target: &Target, options: &Restore) -> Result<u8> {
@@ -41,7 +45,7 @@ pub async fn run(target: &Target, options: &Restore) -> Result<u8> {
         api,
         name,
         options,
-        lines: Lines::new(),
+        lines: Lines::start(),
         confirmed: None,
     };
     let code = tokio::select! {
@@ -224,7 +228,7 @@ impl Session<'_> {
                         .patch(&self.name, &PatchParams::default(), &patch)
                         .await?;
                     self.confirmed = Some(plan.id);
-                    self.lines = Lines::new();
+                    self.lines = Lines::start();
                 }
                 (Phase::Planning, Some(_)) if ready.reason == reason::CONFIRMATION_REQUIRED => {}
                 (Phase::Planning | Phase::Aborted, _) if ready.reason != reason::IN_PROGRESS => {

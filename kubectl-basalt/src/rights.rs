@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview};
 use kube::{Api, Client, ResourceExt, api::PostParams};
-use kubectl_basalt::object::Objects;
-
-use crate::{adapter, read, sites};
+use kubectl_basalt::{
+    access::{adapter, read, sites},
+    object::Objects,
+};
 
 /// A right, and the commands that need it.
 struct Right {

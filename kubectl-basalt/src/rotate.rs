@@ -12,18 +12,16 @@ use kube::{
     Api, ResourceExt,
     api::{DeleteParams, PostParams},
 };
+use kubectl_basalt::access::{
+    read::Target,
+    terminal::{Lines, confirms},
+};
 use operations::{
     CredentialRotation,
     rotation::{Credential, CredentialRotationSpec, Stage, Step, reason},
 };
 
-use crate::{
-    arguments::Rotate,
-    backup::POLL,
-    own_cluster,
-    read::Target,
-    terminal::{Lines, confirms},
-};
+use crate::{arguments::Rotate, backup::POLL, own_cluster};
 
 /// Time in which the provider looks at an obstacle again.
 const RECHECK: Duration = Duration::from_secs(25);
@@ -311,7 +309,7 @@ struct Followed {
 /// `is_changed` is whether this command has written the spec, so that each
 /// answer to it is new.
 async fn follow(api: &Api<CredentialRotation>, name: &str, is_changed: bool) -> Result<Followed> {
-    let mut lines = Lines::new();
+    let mut lines = Lines::start();
     let started = Instant::now();
     let mut last_read = started;
     let mut has_run = false;

@@ -7,18 +7,18 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use kubectl_basalt::{
+    access::{
+        adapter::Adapter,
+        read::{self, Target},
+        sites,
+    },
     inventory::{Inventory, SiteFacts},
     object::Objects,
     orphans::{self, Login},
 };
 use serde::Deserialize;
 
-use crate::{
-    adapter::Adapter,
-    arguments::Site,
-    read::{self, Target},
-    sites,
-};
+use crate::arguments::Site;
 
 /// Reads the file of `--inventory`.
 pub fn saved_inventory(options: &Site) -> Result<Option<Inventory>> {
@@ -79,14 +79,14 @@ async fn inventory(target: &Target, login: &Login) -> Result<Inventory> {
             bail!("{refusal}");
         }
     }
-    let secret = match sites::credentials(client, &adapter, login).await {
+    let secret = match sites::credentials(client, adapter.namespace(), login).await {
         Ok(secret) => secret,
         Err(error) => bail!("{login}: {error}"),
     };
     if io::stderr().is_terminal() {
         eprintln!("Reading the site of {login} …");
     }
-    let input = serde_json::to_string(&secret)? + "\n";
-    let output = adapter.run("inventory", input.as_bytes()).await?;
+
+    let output = adapter.run("inventory", &sites::as_input(&secret)?).await?;
     serde_json::from_str(&output).context("the provider has another version")
 }

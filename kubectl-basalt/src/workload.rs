@@ -11,15 +11,14 @@ use kube::{
     config::{AuthInfo, Cluster, Kubeconfig},
 };
 use kubectl_basalt::{
+    access::{
+        client,
+        read::{PARALLEL, Partial},
+    },
     doctor::etcd::{CLIENT_PORT, Members, clusters_with_members},
     object::{ObjectReference, Objects},
 };
 use tokio::{net::TcpStream, time::timeout};
-
-use crate::{
-    client,
-    read::{PARALLEL, Partial},
-};
 
 /// Timeout for a connection to a machine, and for the list of Pods.
 const TIMEOUT: Duration = Duration::from_secs(5);

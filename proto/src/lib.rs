@@ -2,6 +2,7 @@
 //! server, typed errors, credentials, and a check for breaking changes.
 
 pub mod compatibility;
+pub mod console;
 pub mod credentials;
 pub mod error;
 mod object_kind;

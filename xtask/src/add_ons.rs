@@ -1,4 +1,6 @@
-//! Container images of the optional add-ons of the cluster templates, for scenarios.
+//! Container images for scenarios: optional add-ons, core Cluster API and cert-manager.
+
+use std::path::Path;
 
 use anyhow::Result;
 use serde_json::json;
@@ -18,10 +20,7 @@ const IMAGES: [(&str, &str); 4] = [
 pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
     for (name, path) in IMAGES {
         let program = toolchain::program("add-ons", name, Build::Debug, progress)?;
-        let mut add = prepared.add_image(name);
-        add.arg(format!("--file={path}={}", program.display()));
-        add.arg(format!("--config={}", json!({"Entrypoint": [path]})));
-        command::output(&mut add)?;
+        add(prepared, name, path, &program)?;
     }
     // The scripts that create and delete a volume use only these programs.
     let programs = [
@@ -31,4 +30,28 @@ pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
         "--program=/bin/sleep",
     ];
     command::output(prepared.add_image("busybox").args(programs)).map(drop)
+}
+
+/// Does the same for the images of other projects that a management cluster runs.
+pub fn prepare_management(prepared: &Prepared, progress: &Progress) -> Result<()> {
+    let cert_manager = toolchain::program("cert-manager", "cert-manager", Build::Debug, progress)?;
+    add(
+        prepared,
+        "cert-manager-controller",
+        "/controller",
+        &cert_manager,
+    )?;
+    add(
+        prepared,
+        "cluster-api-controller",
+        "/manager",
+        &prepared.tool("capi-manager"),
+    )
+}
+
+fn add(prepared: &Prepared, name: &str, path: &str, program: &Path) -> Result<()> {
+    let mut add = prepared.add_image(name);
+    add.arg(format!("--file={path}={}", program.display()));
+    add.arg(format!("--config={}", json!({"Entrypoint": [path]})));
+    command::output(&mut add).map(drop)
 }

@@ -138,6 +138,14 @@ pub fn for_each_line(pipe: Option<impl Read>, mut take: impl FnMut(&str)) {
     }
 }
 
+/// Returns the options of another task, with its defaults and environment variables.
+pub fn parse_options<T: clap::Args>(arguments: &[&str]) -> Result<T> {
+    let command = T::augment_args(clap::Command::new("").no_binary_name(true));
+    Ok(T::from_arg_matches(
+        &command.try_get_matches_from(arguments)?,
+    )?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,6 +2,7 @@
 
 mod add_ons;
 mod bench;
+mod bundle;
 mod clean;
 mod demo;
 mod doctor;
@@ -65,6 +66,8 @@ enum Task {
     Release(release::Options),
     /// Build the immutable image of nodes, as qcow2 and as OVF for DCS
     Image(Box<image::Options>),
+    /// Build one archive with everything that `basalt-install` needs at a site
+    Bundle(bundle::Options),
     /// Build the pinned versions of Kubernetes, etcd, core Cluster API, containerd and CoreDNS into
     /// the cache
     Toolchain(Assets),
@@ -268,6 +271,7 @@ fn run(task: Task) -> Result<ExitCode> {
         Task::Gen { check } => generate::run(check, &progress).map(|()| ExitCode::SUCCESS),
         Task::Version { action } => version::run(action.as_ref()).map(|()| ExitCode::SUCCESS),
         Task::Release(options) => release::run(&options, &progress).map(|()| ExitCode::SUCCESS),
+        Task::Bundle(options) => bundle::run(&options, &progress).map(|()| ExitCode::SUCCESS),
         Task::Image(options) => image::run(&options, &progress).map(|()| ExitCode::SUCCESS),
         Task::Toolchain(Assets { assets }) => {
             let programs = toolchain::Selection::new(

@@ -31,6 +31,8 @@ pub enum Need {
     EarlierReleases,
     /// The images and packages of `cargo xtask release`.
     Release,
+    /// The images of core Cluster API and of cert-manager.
+    ManagementImages,
     /// Guest images with the newest minor version of Kubernetes.
     NextKubernetes,
     /// The node image.

@@ -93,6 +93,11 @@ pub fn releases() -> PathBuf {
     workspace().join("target/releases")
 }
 
+/// Directory to which `cargo xtask image` writes by default.
+pub fn node_images() -> PathBuf {
+    workspace().join("target/image")
+}
+
 /// Directory of the release that tests install. The user's own releases stay as they are.
 pub fn test_release() -> PathBuf {
     target().join("test-release")

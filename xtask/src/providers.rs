@@ -14,6 +14,9 @@ pub const DEFAULT_REGISTRY: &str = "registry.invalid";
 /// The plugin for kubectl, which is released as a binary.
 pub const PLUGIN: &str = "kubectl-basalt";
 
+/// The installer, which is released as a binary too, and runs only in a bundle.
+pub const INSTALLER: &str = "basalt-install";
+
 /// A provider and its place in a clusterctl repository.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Provider {

@@ -8,7 +8,6 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use clap::Parser;
 use sha2::{Digest, Sha256};
 use xtask::{
     command, packages, paths,
@@ -31,12 +30,6 @@ const PACKAGES: &[(&str, &str)] = &[
     ("qemu-img", "qemu-utils"),
     ("/usr/share/ovmf/OVMF.fd", "ovmf"),
 ];
-
-#[derive(Parser)]
-struct Arguments {
-    #[command(flatten)]
-    options: image::Options,
-}
 
 /// Installs QEMU, and builds an image unless [`paths::image_share`] has it with its current inputs.
 pub fn prepare(prepared: &Prepared, definition: Definition, progress: &Progress) -> Result<()> {
@@ -67,7 +60,6 @@ pub fn prepare(prepared: &Prepared, definition: Definition, progress: &Progress)
             let version = toolchain::version_of("kubernetes")?;
             let share = paths::image_share().display().to_string();
             let arguments = [
-                "image",
                 "--kubernetes-version",
                 &version,
                 "--pull-from",
@@ -77,7 +69,7 @@ pub fn prepare(prepared: &Prepared, definition: Definition, progress: &Progress)
             ];
             let options = image::Options {
                 is_for_tests: true,
-                ..Arguments::try_parse_from(arguments)?.options
+                ..command::parse_options(&arguments)?
             };
             image::build(definition, &options, progress)
         });

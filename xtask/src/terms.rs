@@ -50,6 +50,7 @@ const FILES: &[&str] = &[
     "deploy",
     "docs",
     "infra-dcs",
+    "installer",
     "kubectl-basalt",
     "proto",
     "xtask",

@@ -289,7 +289,13 @@ fn config(args: ServeArgs, signals: Signals) -> Result<Config> {
             let launcher = std::env::current_exe().context("path of this program")?;
             let data_dir = args.data_dir.clone();
             let image = ImageDir::open(&image_dir)?;
+            let shares = site
+                .shares
+                .iter()
+                .filter(|share| !share.address.starts_with('/'))
+                .map(|share| (share.address.clone(), share.directory.clone()));
             Guests::Sandbox(SandboxConfig {
+                shares: shares.collect(),
                 data_dir,
                 image,
                 bridge: args.bridge,

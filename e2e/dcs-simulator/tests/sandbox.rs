@@ -63,6 +63,7 @@ impl Site {
     async fn start(data: &Path, image: &Path) -> Self {
         let (sender, events) = mpsc::channel(4096);
         let config = SandboxConfig {
+            shares: Default::default(),
             data_dir: data.to_owned(),
             image: ImageDir::open(image).unwrap(),
             bridge: "br0".into(),

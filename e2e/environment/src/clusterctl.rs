@@ -20,12 +20,7 @@ use crate::{inputs::Inputs, management::Management, process};
 
 /// Returns a clusterctl command without the configuration of this machine's user.
 pub fn command(toolchain: &Path, home: &Path) -> Command {
-    let mut clusterctl = Command::new(toolchain.join("clusterctl"));
-    clusterctl
-        .env("CLUSTERCTL_DISABLE_VERSIONCHECK", "true")
-        .env("XDG_CONFIG_HOME", home)
-        .env("HOME", home);
-    clusterctl
+    local_cluster::clusterctl::command(&process::Programs::new(toolchain), home)
 }
 
 /// clusterctl and its repository.

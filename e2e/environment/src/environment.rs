@@ -24,7 +24,7 @@ use crate::{
     crash_points::CrashPoints,
     inputs::Inputs,
     isolation,
-    management::Management,
+    management::{self, Management},
     managers::{Launcher, Manager},
     network::{Guests, Network},
     process::Process,
@@ -127,7 +127,7 @@ impl Environment {
         }
 
         let stage = progress.stage("management cluster");
-        let management = Management::start(&inputs.toolchain, &dir, &logs, &network).await?;
+        let management = management::start(&inputs.toolchain, &dir, &logs, &network).await?;
         stage.done("etcd, kube-apiserver, kube-controller-manager");
 
         let stage = progress.stage("clusterctl init");
@@ -147,9 +147,7 @@ impl Environment {
             management: &management,
             inputs,
             release,
-            dir: &dir,
             crash_points: &crash_points,
-            first_port: network.managers,
         };
         let adapter_program = launcher.adapter().await?;
         let adapter = site.start_adapter(&adapter_program, &dir, &crash_points)?;
@@ -211,7 +209,7 @@ impl Environment {
         self.adapter.stop().await;
         self.management.erase().await?;
         self.management =
-            Management::start(&self.toolchain, &self.dir, &self.logs, &self.network).await?;
+            management::start(&self.toolchain, &self.dir, &self.logs, &self.network).await?;
         self.clusterctl
             .init(&self.management, Managers::Basalt)
             .await?;
@@ -268,9 +266,7 @@ impl Environment {
             management: &self.management,
             inputs: &self.inputs,
             release: self.release.as_ref(),
-            dir: &self.dir,
             crash_points: &self.crash_points,
-            first_port: self.network.managers,
         }
     }
 

@@ -9,7 +9,6 @@ pub mod crash_points;
 mod inputs;
 pub mod isolation;
 pub mod network;
-pub mod process;
 pub mod program;
 pub mod wait;
 
@@ -18,7 +17,6 @@ pub mod cluster;
 pub mod inventory;
 pub mod kinds;
 pub mod manifests;
-pub mod providers;
 pub mod tree;
 pub mod versions;
 
@@ -43,6 +41,8 @@ pub mod vm_template;
 
 // The demo.
 pub mod demo;
+
+pub use local_cluster::{process, providers};
 
 pub use self::{
     environment::{Environment, Setup, SiteSetup},

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
+use local_cluster::ports::{self, Ports};
 
 /// Type of the machines of the site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -35,42 +36,6 @@ static LOCKS: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
 const PORTS: Range<u16> = 20_100..32_000;
 /// Ports of the site: REST, uploads, control API.
 const SITE_PORTS: u16 = 3;
-const MANAGERS: u16 = 5;
-
-/// Ports of a manager: webhooks, health, diagnostics.
-pub const PORTS_PER_MANAGER: u16 = 3;
-
-/// Ports of a management cluster on loopback.
-#[derive(Clone, Copy, Debug)]
-pub struct ManagementPorts {
-    etcd: u16,
-    etcd_peer: u16,
-    pub(crate) api_server: u16,
-}
-
-impl ManagementPorts {
-    const COUNT: u16 = 3;
-
-    const fn starting_at(first: u16) -> Self {
-        Self {
-            etcd: first,
-            etcd_peer: first + 1,
-            api_server: first + 2,
-        }
-    }
-
-    pub(crate) fn etcd_url(self) -> String {
-        format!("https://127.0.0.1:{}", self.etcd)
-    }
-
-    pub(crate) fn etcd_peer_url(self) -> String {
-        format!("http://127.0.0.1:{}", self.etcd_peer)
-    }
-
-    pub(crate) fn api_server_url(self) -> String {
-        format!("https://127.0.0.1:{}", self.api_server)
-    }
-}
 
 /// Addresses and ports of an environment, and the type of its machines.
 #[derive(Clone, Copy, Debug)]
@@ -78,11 +43,9 @@ pub struct Network {
     /// Type of the machines.
     pub guests: Guests,
     /// Ports of the management cluster.
-    pub management: ManagementPorts,
+    pub management: Ports,
     /// First port of the site.
     pub site: u16,
-    /// First port of the managers.
-    pub managers: u16,
     /// First two octets of the addresses of machines and load balancers.
     pub prefix: [u8; 2],
 }
@@ -91,9 +54,9 @@ impl Network {
     /// The network of sandbox guests, which is in a network namespace.
     pub const ISOLATED: Self = Self {
         guests: Guests::Sandbox,
-        management: ManagementPorts::starting_at(6441),
+        management: Ports::starting_at(6441),
         site: 7443,
-        managers: 9440,
+
         prefix: [10, 77],
     };
 
@@ -106,16 +69,11 @@ impl Network {
             });
         }
         let network = lock_network()?;
-        let first = free_ports(
-            network,
-            ManagementPorts::COUNT + SITE_PORTS + MANAGERS * PORTS_PER_MANAGER,
-        )?;
-        let site = first + ManagementPorts::COUNT;
+        let first = ports::find_free(ports_of(network), Ports::COUNT + SITE_PORTS)?;
         Ok(Self {
             guests,
-            management: ManagementPorts::starting_at(first),
-            site,
-            managers: site + SITE_PORTS,
+            management: Ports::starting_at(first),
+            site: first + Ports::COUNT,
             prefix: [127, network],
         })
     }
@@ -162,23 +120,11 @@ fn lock_network() -> Result<u8> {
     bail!("{count} environments already use loopback")
 }
 
-/// Returns the first of `count` consecutive free ports of a network.
-fn free_ports(network: u8, count: u16) -> Result<u16> {
+/// Returns a network's share of the ports.
+fn ports_of(network: u8) -> Range<u16> {
     let share = (PORTS.end - PORTS.start) / u16::from(NETWORKS.end - NETWORKS.start);
     let first = PORTS.start + u16::from(network - NETWORKS.start) * share;
-    let is_free = |first: &u16| {
-        let listeners: Result<Vec<_>, _> = (*first..*first + count)
-            .map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)))
-            .collect();
-        listeners.is_ok()
-    };
-    let found = (first..=first + share - count).find(is_free);
-    found.with_context(|| {
-        format!(
-            "no {count} consecutive free ports on loopback from {first} to {}",
-            first + share
-        )
-    })
+    first..first + share
 }
 
 #[cfg(test)]
@@ -193,7 +139,7 @@ mod tests {
         for (index, one) in networks.iter().enumerate() {
             for other in &networks[..index] {
                 assert_ne!(one.prefix, other.prefix);
-                assert!(one.site.abs_diff(other.site) >= ManagementPorts::COUNT + SITE_PORTS);
+                assert!(one.site.abs_diff(other.site) >= Ports::COUNT + SITE_PORTS);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! `basalt-dcs-adapter check`: reports whether clusters can be created at a site. It only reads,
 //! unless it is asked to create a VM.
 
-mod certificates;
+pub(crate) mod certificates;
 pub mod create;
 pub mod record;
 
@@ -30,6 +30,9 @@ use crate::{
     vrm::{UNTRUSTED, path_of, wire},
 };
 
+/// Usual port on which the hosts of a site receive boot data.
+pub(crate) const UPLOAD_PORT: u16 = 8443;
+
 /// Number of hosts that are connected to at the same time.
 const CONCURRENT_HOSTS: usize = 16;
 /// Tolerated difference between the clock of the site and that of the adapter.
@@ -45,7 +48,7 @@ pub struct Options {
     #[arg(value_name = "SECRET", default_value = "-")]
     secret: PathBuf,
     /// Port on which the hosts of the site receive boot data
-    #[arg(long, default_value_t = 8443)]
+    #[arg(long, default_value_t = UPLOAD_PORT)]
     upload_port: u16,
     /// Also create a VM like a control plane machine of the default template, start it with a boot
     /// medium and volumes, and delete them. Reports which steps work at the site
@@ -61,6 +64,9 @@ pub struct Options {
     /// names and addresses replaced. `basalt-dcs-simulator compare` reads them
     #[arg(long, value_name = "DIR", requires = "create")]
     record: Option<PathBuf>,
+    /// Print only the steps of --create, and problems
+    #[arg(long, requires = "create")]
+    brief: bool,
     /// Format of the output
     #[arg(short, long, value_enum, default_value = "text")]
     output: Output,
@@ -95,6 +101,9 @@ pub struct TrialOptions {
     /// Port group of the NIC for --create [default: that of the VM template]
     #[arg(long, value_name = "SWITCH/NAME", requires = "create")]
     pub port_group: Option<String>,
+    /// Only delete what a killed check with --create has left
+    #[arg(long, requires = "create")]
+    pub clean_up: bool,
     /// Options for the guest.
     #[command(flatten)]
     pub guest: create::GuestOptions,
@@ -151,21 +160,15 @@ impl fmt::Display for Finding {
 /// problems.
 pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String> {
     let request = Secret::read(&options.secret)?.session;
-    let plan = if options.create {
-        "Then a VM is created, started and deleted."
-    } else {
-        "Nothing is created or changed."
-    };
     let is_text = options.output == Output::Text;
-    if is_text {
-        print(&format!("Checking {}. {plan}", request.endpoint));
-        if crate::session::plain_address(&request.endpoint).is_some() {
-            print(&"Warning: without https://, the password is sent in clear text.");
-        }
+    if is_text && !options.brief {
+        announce(options, &request.endpoint);
     }
     let mut all = Vec::new();
     let mut report = |finding: Finding| {
-        if is_text {
+        let is_detail = finding.severity == Severity::Ok
+            && [NOT_TRIED, "profile", "record"].contains(&finding.subject.as_str());
+        if is_text && !(options.brief && is_detail) {
             print(&finding);
         }
         all.push(finding);
@@ -190,12 +193,15 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
         ));
     }
     let found = findings(&service.sessions, request.clone(), options.upload_port).await;
-    let is_usable = found.len() > 1;
+    let is_usable = has_logged_in(&found);
     let needs_bundle = service.sessions.skips_verification(&request)
         || found
             .iter()
             .any(|finding| finding.message.contains(UNTRUSTED));
-    found.into_iter().for_each(&mut report);
+    found
+        .into_iter()
+        .filter(|finding| !options.brief || finding.severity == Severity::Problem)
+        .for_each(&mut report);
     let mut bundle = None;
     if needs_bundle {
         bundle = certificates::bundle(
@@ -251,6 +257,20 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
         .count())
 }
 
+fn announce(options: &Options, endpoint: &str) {
+    let plan = if options.trial.clean_up {
+        "Then the remains of an earlier check are deleted."
+    } else if options.create {
+        "Then a VM is created, started and deleted."
+    } else {
+        "Nothing is created or changed."
+    };
+    print(&format!("Checking {endpoint}. {plan}"));
+    if crate::session::plain_address(endpoint).is_some() {
+        print(&"Warning: without https://, the password is sent in clear text.");
+    }
+}
+
 /// Returns the findings about a site. If the login fails, there are no others.
 pub async fn findings(
     sessions: &Sessions,
@@ -286,6 +306,11 @@ pub async fn findings(
     add("port groups", port_groups(&session).await);
     add("boot media", boot_media(&session, upload_port).await);
     found
+}
+
+/// Returns whether [`findings`] got past the login.
+pub(crate) fn has_logged_in(findings: &[Finding]) -> bool {
+    findings.len() > 1
 }
 
 /// Checks the roles of the user. A role that a site defines itself may be sufficient too.

@@ -13,7 +13,9 @@ use crate::{
     check,
     error::Error,
     import, names, orphans,
+    output::Output,
     protection::Protection,
+    report,
     server::{probe, serve},
     session::Sessions,
     vrm::{Rate, certificates},
@@ -85,6 +87,23 @@ enum Command {
     Inventory {
         #[command(flatten)]
         options: names::Options,
+        #[command(flatten)]
+        client: Client,
+    },
+    /// Print the certificate that a site presents, with its fingerprint. Needs no login
+    Certificate {
+        /// Endpoint of the site
+        url: url::Url,
+        /// Format of the output
+        #[arg(short, long, value_enum, default_value = "text")]
+        output: Output,
+    },
+    /// Print the findings of `check`, the site's responses and consoles in JSON, without secrets
+    ///
+    /// `kubectl basalt report` adds this output to its archive. Only reads.
+    Report {
+        #[command(flatten)]
+        options: report::Options,
         #[command(flatten)]
         client: Client,
     },
@@ -209,6 +228,12 @@ pub async fn run(cli: Cli) -> Result<(), Error> {
             .await
             .map_err(Error::Input),
         Command::Inventory { options, client } => names::run(&options, &client.sessions()?)
+            .await
+            .map_err(Error::Input),
+        Command::Certificate { url, output } => check::certificates::show(&url, output)
+            .await
+            .map_err(Error::Input),
+        Command::Report { options, client } => report::run(&options, &client.sessions()?)
             .await
             .map_err(Error::Input),
         Command::Orphans { options, client } => {

@@ -16,6 +16,7 @@ pub mod orphans;
 mod output;
 pub mod profile;
 pub mod protection;
+mod report;
 pub mod secret;
 mod server;
 pub mod service;

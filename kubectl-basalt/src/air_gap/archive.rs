@@ -11,22 +11,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use kubectl_basalt::images::{self, Transfer};
-use serde::{Deserialize, Serialize};
+use kubectl_basalt::images::{self, INDEX, Index, Transfer};
 use tokio::process::Command;
 
 use super::program;
 
-const INDEX: &str = "images.json";
 const FORMAT: u32 = 1;
 /// Timeout for one image, with retries.
 const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
-
-#[derive(Serialize, Deserialize)]
-struct Index {
-    format: u32,
-    images: Vec<Transfer>,
-}
 
 /// Writes an archive. The file appears only when it is complete.
 pub async fn save(images: Vec<Transfer>, archive: &Path, all_platforms: bool) -> Result<()> {

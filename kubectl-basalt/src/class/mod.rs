@@ -7,10 +7,16 @@ use anyhow::{Context, Result};
 use kube::{ResourceExt, core::DynamicObject};
 use serde_json::Value;
 
-use crate::{manifest, object::text};
+use crate::{
+    manifest,
+    object::{items, text},
+};
 
 /// Name of the class.
 pub const NAME: &str = "basalt-v1";
+/// Default of the variable `credentialsSecret`.
+pub const CREDENTIALS_SECRET: &str = "dcs-credentials";
+
 /// The class with its add-ons.
 pub const MANIFEST: &str = include_str!("../../../infra-dcs/templates/basalt-v1.yaml");
 
@@ -33,4 +39,11 @@ pub fn namespace_of(cluster: &DynamicObject) -> String {
         "" => cluster.namespace().unwrap_or_default(),
         other => other.to_owned(),
     }
+}
+
+/// Returns the value of a Cluster's variable, or null.
+pub fn variable<'a>(cluster: &'a DynamicObject, name: &str) -> &'a Value {
+    let variables = items(&cluster.data["spec"]["topology"]["variables"]);
+    let found = variables.iter().find(|variable| variable["name"] == name);
+    found.map_or(&Value::Null, |variable| &variable["value"])
 }

@@ -57,14 +57,31 @@ pub struct Sites {
 /// Output of the adapter for one site.
 #[derive(Clone, Debug, Deserialize)]
 pub struct SiteCheck {
-    findings: Vec<SiteFinding>,
+    /// The results, in the order of the checks.
+    pub findings: Vec<SiteFinding>,
 }
 
+/// The result of one check of the adapter.
 #[derive(Clone, Debug, Deserialize)]
-struct SiteFinding {
-    severity: String,
-    subject: String,
-    message: String,
+pub struct SiteFinding {
+    /// How it has ended.
+    pub severity: Severity,
+    /// What was checked.
+    pub subject: String,
+    /// What was found, and what to do.
+    pub message: String,
+}
+
+/// How a check of the adapter has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub enum Severity {
+    /// The site meets the requirement.
+    Ok,
+    /// Some features do not work.
+    Warning,
+    /// Machines cannot be created.
+    #[serde(other)]
+    Problem,
 }
 
 impl Sites {
@@ -79,7 +96,7 @@ impl Sites {
             .checked
             .iter()
             .flat_map(|(site, check)| check.findings.iter().map(move |found| (site, found)));
-        all.filter(|(_, finding)| finding.severity != "Ok")
+        all.filter(|(_, finding)| finding.severity != Severity::Ok)
     }
 
     /// Returns the findings of one of [`CHECKS`].
@@ -99,7 +116,7 @@ impl Sites {
             .problems()
             .filter(|(_, finding)| id_of(finding) == Some(id))
             .map(|(site, finding)| {
-                let level = if finding.severity == "Warning" {
+                let level = if finding.severity == Severity::Warning {
                     Level::Warning
                 } else {
                     Level::Failure

@@ -9,6 +9,7 @@ mod manifests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     str::FromStr,
 };
 
@@ -42,6 +43,12 @@ impl FromStr for ImageRegistry {
     }
 }
 
+impl fmt::Display for ImageRegistry {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
 /// An image that is copied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
@@ -49,6 +56,18 @@ pub struct Transfer {
     pub source: String,
     /// Its name in the registry of the site.
     pub target: String,
+}
+
+/// Name of the [`Index`] in an archive.
+pub const INDEX: &str = "images.json";
+
+/// The content of an archive of images.
+#[derive(Serialize, Deserialize)]
+pub struct Index {
+    /// Version of the format.
+    pub format: u32,
+    /// The images. Each is in the directory that has its position as a name.
+    pub images: Vec<Transfer>,
 }
 
 /// The parts of an image's name.

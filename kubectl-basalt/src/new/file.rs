@@ -6,16 +6,18 @@ use serde_json::Value;
 
 use super::{
     flags::Flags,
+    registry::Registry,
     settings::{Network, Settings},
 };
 use crate::class;
 
-pub(super) fn render(flags: &Flags, settings: &Settings) -> String {
+pub(super) fn render(flags: &Flags, settings: &Settings, registry: Option<&Registry>) -> String {
     let name = &flags.name;
     let network = &settings.network;
     [
         cluster(flags, settings),
         optional_variables(flags, network),
+        registry.map(registry_variable).unwrap_or_default(),
         pool(
             &format!("{name}-control-plane"),
             &format!("{name}-cp"),
@@ -129,6 +131,27 @@ fn optional_variables(flags: &Flags, network: &Network) -> String {
     text
 }
 
+fn registry_variable(registry: &Registry) -> String {
+    let mut fields = format!("name: {}\n", scalar(&registry.name));
+    if let Some(secret) = &registry.login_secret {
+        fields += &format!("loginSecret: {}\n", scalar(secret));
+    }
+    if !registry.ca.is_empty() {
+        fields += &format!("ca: |\n{}", indented(&registry.ca, 2));
+    }
+    format!(
+        "    - name: registry\n      value:\n{}",
+        indented(&fields, 8)
+    )
+}
+
+/// Returns a text with spaces before each line.
+pub fn indented(text: &str, spaces: usize) -> String {
+    text.lines()
+        .map(|line| format!("{:spaces$}{line}\n", ""))
+        .collect()
+}
+
 fn pool(name: &str, machine_prefix: &str, addresses: &[Ipv4Addr], network: &Network) -> String {
     let mask = network.gateway.prefix_len();
     let gateway = network.gateway.addr();
@@ -162,7 +185,7 @@ spec:
 }
 
 /// Returns a text in YAML, with quotes unless every parser reads it as this text.
-fn scalar(text: &str) -> String {
+pub fn scalar(text: &str) -> String {
     const KEYWORDS: [&str; 12] = [
         "false", "inf", "infinity", "n", "nan", "no", "null", "off", "on", "true", "y", "yes",
     ];

@@ -64,6 +64,15 @@ pub struct Flags {
     /// Addresses of the workers, at least one more than machines
     #[arg(long, value_name = "RANGES")]
     pub worker_addresses: Option<String>,
+    /// Registry from which nodes pull all images, such as registry.example.com/kubernetes
+    #[arg(long, value_name = "HOST/PATH")]
+    pub registry: Option<String>,
+    /// File with the authority of that registry in PEM, unless it is a public one
+    #[arg(long, value_name = "FILE")]
+    pub registry_ca: Option<String>,
+    /// Secret with the login of the nodes at that registry
+    #[arg(long, value_name = "NAME")]
+    pub registry_login_secret: Option<String>,
     /// Number of control plane machines, which must be odd
     #[arg(long, value_name = "NUMBER", default_value_t = 3)]
     pub control_plane: u16,

@@ -21,7 +21,8 @@ pub struct Question<'a> {
 }
 
 impl<'a> Question<'a> {
-    pub(super) fn new(flag: &'static str, text: &'a str) -> Self {
+    /// Returns a question that takes any answer but an empty one.
+    pub fn new(flag: &'static str, text: &'a str) -> Self {
         Self {
             flag,
             text,
@@ -30,11 +31,13 @@ impl<'a> Question<'a> {
         }
     }
 
-    pub(super) fn among(self, choices: Option<&'a [String]>) -> Self {
+    /// Limits the answers, if the choices are known.
+    pub fn among(self, choices: Option<&'a [String]>) -> Self {
         Self { choices, ..self }
     }
 
-    pub(super) fn optional(self) -> Self {
+    /// Allows an empty answer.
+    pub fn optional(self) -> Self {
         Self {
             is_optional: true,
             ..self
@@ -66,13 +69,32 @@ impl<'a> Question<'a> {
     }
 }
 
-pub(super) struct Interview<'a> {
-    pub ask: Option<Ask<'a>>,
+/// A series of questions.
+pub struct Interview<'a> {
+    ask: Option<Ask<'a>>,
     /// The flags that are missing or wrong.
-    pub problems: Vec<String>,
+    problems: Vec<String>,
 }
 
-impl Interview<'_> {
+impl<'a> Interview<'a> {
+    /// Without `ask`, only flags give answers.
+    pub fn new(ask: Option<Ask<'a>>) -> Self {
+        Self {
+            ask,
+            problems: Vec::new(),
+        }
+    }
+
+    /// Fails with all flags that were missing or wrong so far.
+    pub fn check(&self) -> Result<()> {
+        ensure!(
+            self.problems.is_empty(),
+            "these flags are missing or wrong:\n{}",
+            self.problems.join("\n")
+        );
+        Ok(())
+    }
+
     /// Returns the parsed answer. Without one, it records the problem and returns a default, so
     /// that all problems are reported at once.
     pub fn answer<T: Default>(

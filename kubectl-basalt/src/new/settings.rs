@@ -11,7 +11,7 @@ use ipnet::Ipv4Net;
 
 use super::{
     flags::Flags,
-    interview::{Ask, Interview, Question},
+    interview::{Interview, Question},
 };
 use crate::{
     addresses,
@@ -37,7 +37,11 @@ pub(super) struct Network {
 }
 
 impl Settings {
-    pub fn collect(flags: &Flags, inventory: &Inventory, ask: Option<Ask<'_>>) -> Result<Self> {
+    pub fn collect(
+        flags: &Flags,
+        inventory: &Inventory,
+        interview: &mut Interview<'_>,
+    ) -> Result<Self> {
         ensure!(
             flags.control_plane % 2 == 1,
             "--control-plane must be odd, because etcd needs a majority"
@@ -46,10 +50,6 @@ impl Settings {
             !overlap(flags.pod_range, flags.service_range),
             "--pod-range and --service-range overlap"
         );
-        let mut interview = Interview {
-            ask,
-            problems: Vec::new(),
-        };
         let vm_template = interview.text(
             Question::new("vm-template", "VM template").among(inventory.vm_templates.as_deref()),
             flags.vm_template.as_deref(),
@@ -68,13 +68,9 @@ impl Settings {
                 Ok(format!("v{}", answer.trim_start_matches('v')))
             },
         )?;
-        let placement = placement(&mut interview, flags, inventory)?;
-        let network = network(&mut interview, flags)?;
-        ensure!(
-            interview.problems.is_empty(),
-            "these flags are missing or wrong:\n{}",
-            interview.problems.join("\n")
-        );
+        let placement = placement(interview, flags, inventory)?;
+        let network = network(interview, flags)?;
+        interview.check()?;
         Ok(Self {
             vm_template,
             version,

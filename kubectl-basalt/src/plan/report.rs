@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::settings::Setting;
@@ -67,7 +67,7 @@ pub struct GroupPlan {
 }
 
 /// Something that keeps a change from completing.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Blocker {
     /// Its kind.
     pub obstacle: Obstacle,
@@ -76,7 +76,7 @@ pub struct Blocker {
 }
 
 /// The kind of a blocker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Obstacle {
     /// The API server refuses an object.
     Refused,

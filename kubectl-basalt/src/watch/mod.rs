@@ -2,7 +2,10 @@
 
 mod pending;
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    time::{Duration, Instant},
+};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -36,7 +39,7 @@ pub enum Verdict {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Sample(Vec<Progress>);
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Progress {
     name: String,
     generation: Option<i64>,
@@ -66,22 +69,65 @@ impl Sample {
         )
     }
 
-    /// `unchanged_for` is `None` unless the sample equals the one before. Kinds are not read at the
-    /// same moment, so one sample alone can combine a new Cluster with its old groups.
-    pub fn verdict(&self, unchanged_for: Option<Duration>) -> Verdict {
-        let phase = self
-            .0
+    /// Returns whether no cluster has anything left to do.
+    pub fn is_done(&self) -> bool {
+        self.phase() == Phase::Done
+    }
+
+    /// Returns whether a cluster has a cause that does not normally end by itself.
+    pub fn is_blocked(&self) -> bool {
+        self.phase() == Phase::Blocked
+    }
+
+    fn phase(&self) -> Phase {
+        self.0
             .iter()
             .map(|cluster| cluster.phase)
             .max()
-            .unwrap_or(Phase::Done);
-        match (phase, unchanged_for) {
+            .unwrap_or(Phase::Done)
+    }
+
+    /// `unchanged_for` is `None` unless the sample equals the one before. Kinds are not read at the
+    /// same moment, so one sample alone can combine a new Cluster with its old groups.
+    pub fn verdict(&self, unchanged_for: Option<Duration>) -> Verdict {
+        match (self.phase(), unchanged_for) {
             (Phase::Done, Some(_)) => Verdict::Final,
             (Phase::Blocked, Some(time)) if time >= BLOCKED_FOR => Verdict::Final,
             (Phase::LacksAddOn, Some(time)) if time >= BLOCKED_FOR => Verdict::Stalled,
             (Phase::Pending, Some(time)) if time >= STALLED_FOR => Verdict::Stalled,
             _ => Verdict::Continue,
         }
+    }
+}
+
+/// Remembers since when each cluster has had its state, so that a moving cluster does not delay the
+/// verdict about a blocked one.
+#[derive(Default)]
+pub struct History(Vec<(Progress, Instant)>);
+
+impl History {
+    /// Adds a sample, and returns for how long the clusters that decide have not changed.
+    pub fn add(&mut self, sample: &Sample, now: Instant) -> Option<Duration> {
+        let since = |cluster: &Progress| {
+            self.0
+                .iter()
+                .find(|(known, _)| known == cluster)
+                .map(|(_, since)| *since)
+        };
+        let phase = sample.phase();
+        let deciding = sample.0.iter().filter(|cluster| cluster.phase == phase);
+        let times = deciding.map(|cluster| Some(now - since(cluster)?));
+        let unchanged_for = if phase == Phase::Done {
+            times.min()
+        } else {
+            times.max()
+        };
+        self.0 = sample
+            .0
+            .iter()
+            .map(|cluster| (cluster.clone(), since(cluster).unwrap_or(now)))
+            .collect();
+        unchanged_for.unwrap_or(Some(Duration::ZERO))
     }
 }
 
@@ -178,4 +224,32 @@ fn movement(view: &ClusterView<'_>, explanation: &Explanation) -> String {
         .filter(|step| ["Restoring", "Rotating"].contains(&step.condition.as_str()));
     line.extend(operations.map(|step| format!(". {}", step.cause)));
     line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moving_cluster_does_not_delay_the_verdict_about_a_blocked_one() {
+        let cluster = |name: &str, phase, generation| Progress {
+            name: name.to_owned(),
+            generation: Some(generation),
+            phase,
+            description: String::new(),
+        };
+        let sample = |step| {
+            Sample(vec![
+                cluster("a", Phase::Blocked, 1),
+                cluster("b", Phase::Moving, step),
+            ])
+        };
+        let start = Instant::now();
+        let mut history = History::default();
+        assert_eq!(history.add(&sample(1), start), None);
+        assert_eq!(
+            history.add(&sample(2), start + BLOCKED_FOR),
+            Some(BLOCKED_FOR)
+        );
+    }
 }

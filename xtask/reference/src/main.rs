@@ -13,6 +13,11 @@ mod metrics;
 #[allow(dead_code)]
 mod kubectl_basalt_arguments;
 
+/// The same for the installer.
+#[path = "../../../installer/src/arguments.rs"]
+#[allow(dead_code)]
+mod installer_arguments;
+
 use std::{collections::BTreeMap, error::Error};
 
 use clap::CommandFactory;
@@ -54,6 +59,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let others = [
         dcs_adapter::cli::Cli::command(),
         kubectl_basalt_arguments::Arguments::command(),
+        installer_arguments::Arguments::command(),
     ];
     pages.insert("flags.md", flags::page(&managers, &others));
     pages.insert("class.md", class::page(&kubectl_basalt::class::spec()?));

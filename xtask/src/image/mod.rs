@@ -124,8 +124,8 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
         );
     }
     progress.line(
-        "Next, copy the files .ovf, .mf and .vhd to a share, and see `basalt-dcs-adapter import \
-         --help`.",
+        "Next, run `cargo xtask bundle`. Or copy the files .ovf, .mf and .vhd to a share, and see \
+         `kubectl basalt site --help`.",
     );
     Ok(())
 }
@@ -186,10 +186,7 @@ pub fn build(
     };
     let built = disk::build(&request, &work, progress)?;
 
-    let directory = options
-        .output
-        .clone()
-        .unwrap_or_else(|| paths::workspace().join("target/image"));
+    let directory = options.output.clone().unwrap_or_else(paths::node_images);
     // Sites refuse a plus sign in the name of a file.
     let name = format!("{name}-{}-{build_id}", version.replace('+', "_"));
     let contents = Contents {

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use xtask::{
     command, packages, paths,
     progress::Progress,
-    providers::{self, RELEASED},
+    providers::{self, INSTALLER, RELEASED},
 };
 
 /// Processor architecture of a binary.
@@ -108,7 +108,8 @@ pub fn architectures(selected: &[Architecture]) -> Result<Vec<Architecture>> {
 /// They are always built together. How Cargo compiles a library depends on all selected programs,
 /// so another selection would give a provider another image.
 pub fn build_products(architecture: Architecture, progress: &Progress) -> Result<PathBuf> {
-    let names = providers::programs(RELEASED);
+    let mut names = providers::programs(RELEASED);
+    names.push(INSTALLER);
     Ok(build(&names, &["--release"], architecture, progress)?.join("release"))
 }
 

@@ -8,9 +8,10 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
-const SUMS: &str = "SHA256SUMS";
+use crate::shipped::sha256;
+
+pub const SUMS: &str = "SHA256SUMS";
 const SIGNATURE: &str = "SHA256SUMS.sigstore.json";
 
 /// Writes the file that `sha256sum --check` reads, and removes a signature that no longer matches.
@@ -20,7 +21,7 @@ pub fn write(output: &Path) -> Result<()> {
     for file in files(output)? {
         let name = file.strip_prefix(output)?.display().to_string();
         if ![SUMS, SIGNATURE, "clusterctl.yaml"].contains(&name.as_str()) {
-            sums.push_str(&format!("{:x}  {name}\n", Sha256::digest(fs::read(&file)?)));
+            sums.push_str(&format!("{}  {name}\n", sha256(&file)?));
         }
     }
     let is_same = fs::read_to_string(output.join(SUMS)).is_ok_and(|earlier| earlier == sums);

@@ -88,6 +88,8 @@ fn tool(progress: &Progress) -> Result<PathBuf> {
                 "--root",
             ])
             .arg(&directory);
+        // In a shared directory, its build would make the next release compile the providers again.
+        install.env_remove("CARGO_TARGET_DIR");
         command::run(&mut install, &stage)?;
         stage.done(VERSION);
     }

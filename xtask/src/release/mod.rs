@@ -1,7 +1,7 @@
 //! `cargo xtask release`: builds everything that an installation of the providers needs.
 
 mod binaries;
-mod checksums;
+pub mod checksums;
 mod demo;
 mod etcd;
 mod host;
@@ -21,14 +21,14 @@ use xtask::{
     command::git,
     packages, paths,
     progress::Progress,
-    providers::{BACKUP, DEFAULT_REGISTRY, PLUGIN, Provider},
+    providers::{BACKUP, DEFAULT_REGISTRY, INSTALLER, PLUGIN, Provider},
     repository::{self, Package, Repository},
     toolchain,
 };
 
 pub use self::options::Options;
 use self::{binaries::Architecture, images::Additions, layout::Layout};
-use crate::version::{self, COMPONENTS, Component, Sources, State};
+use crate::version::{self, COMPONENTS, Component, DIRTY, Sources, State};
 
 /// A provider whose files this run writes.
 struct Pending {
@@ -222,7 +222,9 @@ fn write_images(
             let file = format!("{program}-linux-{}", architecture.go_name());
             fs::copy(directory.join(program), output.join(file))?;
         }
-        copy_plugin(&directory, output, architecture)?;
+        for (name, component) in programs_of_users() {
+            copy_program(name, component, &directory, output, architecture)?;
+        }
         binaries.push((architecture, directory));
     }
     for Pending {
@@ -255,20 +257,63 @@ fn write_images(
     materials::write(&output.join("images"), programs, others, progress)
 }
 
-/// Copies the plugin, unless the directory has this version and it is released. The name of the
-/// program has no version, so a file beside it states the version and the commit.
-fn copy_plugin(built: &Path, output: &Path, architecture: Architecture) -> Result<()> {
+fn programs_of_users() -> [(&'static str, &'static Component); 2] {
+    let [.., plugin, installer] = &COMPONENTS;
+    [(PLUGIN, plugin), (INSTALLER, installer)]
+}
+
+/// Returns the version and the commit of a program. Its name has neither, so a file beside it does.
+fn origin_of(component: &Component) -> Result<String> {
     let checkout = paths::workspace();
-    let [.., plugin] = &COMPONENTS;
-    let file = output.join(format!("{PLUGIN}-linux-{}", architecture.go_name()));
+    let revision = Sources::of(component, &checkout)?.revision()?;
+    Ok(format!("v{} {revision}\n", component.version(&checkout)?))
+}
+
+/// Returns whether a directory has all images and programs of the committed sources, for x86-64.
+pub fn is_current(output: &Path) -> Result<bool> {
+    let mut is_current = output.join(checksums::SUMS).exists();
+    for (name, component) in programs_of_users() {
+        let found = fs::read_to_string(output.join(format!("{name}-linux-amd64.version")))
+            .unwrap_or_default();
+        is_current &= found == origin_of(component)? && !found.contains(DIRTY);
+    }
+    for component in &COMPONENTS {
+        let Some(provider) = component.provider else {
+            continue;
+        };
+        let version = &provider.version()?;
+        let revision = &Sources::of(component, &paths::workspace())?.revision()?;
+        let is_built = |name| {
+            Layout {
+                output,
+                name,
+                version,
+                revision,
+            }
+            .is_built()
+            .unwrap_or_default()
+        };
+        is_current &= !revision.contains(DIRTY) && provider.image_names().all(is_built);
+    }
+    Ok(is_current)
+}
+
+/// Copies a program, unless the directory has this version and it is released.
+fn copy_program(
+    name: &str,
+    component: &Component,
+    built: &Path,
+    output: &Path,
+    architecture: Architecture,
+) -> Result<()> {
+    let file = output.join(format!("{name}-linux-{}", architecture.go_name()));
     let origin_file = file.with_extension("version");
-    let revision = Sources::of(plugin, &checkout)?.revision()?;
-    let origin = format!("v{} {revision}\n", plugin.version(&checkout)?);
-    let is_kept = version::check(plugin, &checkout)? == State::Released
+    let origin = origin_of(component)?;
+    let is_kept = version::check(component, &paths::workspace())? == State::Released
         && file.exists()
         && fs::read_to_string(&origin_file).is_ok_and(|found| found == origin);
     if !is_kept {
-        fs::copy(built.join(PLUGIN), file)?;
+        fs::copy(built.join(name), file)?;
         fs::write(origin_file, origin)?;
     }
     Ok(())

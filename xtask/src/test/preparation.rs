@@ -99,6 +99,7 @@ pub fn provide_needs(
                     release.build(progress)?;
                 }
             }
+            Need::ManagementImages => crate::add_ons::prepare_management(prepared, progress)?,
             Need::Release => release::build(progress)?,
             Need::NextKubernetes | Need::Minio => {}
             Need::NodeImage => qemu::prepare(prepared, image::NODE_IMAGE, progress)?,

@@ -22,12 +22,18 @@ use crate::version::COMPONENTS;
 
 /// Builds the release that tests install. Cargo reuses its earlier builds.
 pub fn build(progress: &Progress) -> Result<()> {
+    build_with(&["--without-demo"], progress)
+}
+
+fn build_with(options: &[&str], progress: &Progress) -> Result<()> {
     let stage = progress.stage("release");
     if paths::test_release().exists() {
         fs::remove_dir_all(paths::test_release())?;
     }
     command::run(
-        release(&paths::test_release()).arg("--architectures=amd64"),
+        release(&paths::test_release())
+            .arg("--architectures=amd64")
+            .args(options),
         &stage,
     )?;
     stage.done("");
@@ -169,7 +175,7 @@ pub fn demo_runs_alone(progress: &Progress) -> Result<()> {
         ln --symbolic "$(command -v dirname)" "$(command -v realpath)" path
         timeout 600 setpriv --reuid=65534 --regid=65534 --clear-groups \
             env --ignore-environment "PATH=$PWD/path" basalt-demo/demo"#;
-    build(progress)?;
+    build_with(&[], progress)?;
     let stage = progress.stage("the unpacked demo");
     let directory = tempfile::tempdir()?;
     let mut demo = Command::new("unshare");

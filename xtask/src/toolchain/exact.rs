@@ -24,7 +24,7 @@ pub const KUBERNETES: [&str; 3] = ["kubernetes", "kubernetes-previous", "kuberne
 /// it.
 pub const MARK: &str = "basalt-build";
 
-const RUNC: Module = Module {
+pub(super) const RUNC: Module = Module {
     folder: "runc",
     versioned_by: "github.com/opencontainers/runc",
     tags: "seccomp urfave_cli_no_docs",

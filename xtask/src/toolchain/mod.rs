@@ -218,6 +218,15 @@ const FLUX: Module = Module {
     ..IGNITION
 };
 
+/// cert-manager's controllers behind a small `main`. Bundles have the release of this version.
+const CERT_MANAGER: Module = Module {
+    folder: "cert-manager",
+    versioned_by: "github.com/cert-manager/cert-manager",
+    tags: SHARED_TAG,
+    binaries: &[("cert-manager", ".")],
+    ..IGNITION
+};
+
 /// The optional add-ons of the cluster templates. Each program has the name of its image.
 const ADD_ONS: Module = Module {
     folder: "add-ons",
@@ -415,7 +424,14 @@ pub fn version_of(folder: &str) -> Result<String> {
 fn module(folder: &str) -> Result<&'static Module> {
     let module = MODULES
         .iter()
-        .chain([&PREVIOUS_KUBERNETES, &NEXT_KUBERNETES, &FLUX, &ADD_ONS])
+        .chain([
+            &PREVIOUS_KUBERNETES,
+            &NEXT_KUBERNETES,
+            &FLUX,
+            &ADD_ONS,
+            &CERT_MANAGER,
+            &exact::RUNC,
+        ])
         .find(|module| module.folder == folder);
     module.with_context(|| format!("{folder} is not pinned under e2e/toolchain"))
 }

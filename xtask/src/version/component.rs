@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use semver::Version;
 use xtask::providers::{BACKUP, DEFAULT_REGISTRY, PLUGIN, PROVIDERS, Provider};
 
-/// A provider, the add-on, or the plugin.
+/// A provider, the add-on, the plugin, or the installer.
 pub struct Component {
     /// Its name, and its directory with `CHANGELOG.md`.
     pub name: &'static str,
@@ -18,7 +18,7 @@ pub struct Component {
     pub provider: Option<&'static Provider>,
 }
 
-pub const COMPONENTS: [Component; 5] = [
+pub const COMPONENTS: [Component; 6] = [
     Component {
         name: "bootstrap-kubeadm",
         crates: &["bootstrap-kubeadm"],
@@ -46,6 +46,12 @@ pub const COMPONENTS: [Component; 5] = [
     Component {
         name: PLUGIN,
         crates: &[PLUGIN],
+        additions: &[],
+        provider: None,
+    },
+    Component {
+        name: "installer",
+        crates: &["installer"],
         additions: &[],
         provider: None,
     },

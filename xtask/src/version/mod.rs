@@ -20,7 +20,7 @@ use xtask::{
 
 pub use self::{
     component::{COMPONENTS, Component},
-    sources::Sources,
+    sources::{DIRTY, Sources},
 };
 
 /// Heading of the changes since the last release.

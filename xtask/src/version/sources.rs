@@ -7,6 +7,9 @@ use xtask::command::{self, git};
 
 use super::component::Component;
 
+/// Suffix of a revision with changes that are not committed.
+pub const DIRTY: &str = "-dirty";
+
 /// Files that are not part of a release. The node image has a build ID instead of a version.
 const NOT_RELEASED: [&str; 7] = [
     ":!*/CHANGELOG.md",
@@ -104,7 +107,7 @@ impl<'a> Sources<'a> {
     /// the component has changes that are not committed. A shallow clone can only name its oldest
     /// commit.
     pub fn revision(&self) -> Result<String> {
-        let mut revision = git(self.checkout, &["rev-parse", "HEAD"])? + "-dirty";
+        let mut revision = git(self.checkout, &["rev-parse", "HEAD"])? + DIRTY;
         let candidates = self.git(&["rev-list", "--first-parent", "HEAD", "--", "Cargo.lock"])?;
         for commit in candidates.lines() {
             if !self.changes_since(commit)?.is_empty() {

@@ -7,6 +7,9 @@ use guest_platform::{GuestDisk, GuestError, GuestPlatform, GuestSpec, PowerOff};
 
 use super::{qemu::QemuGuests, sandbox::SandboxGuests};
 
+/// An imported VM template whose name ends like this runs as a sandbox, and its disk is not booted.
+const SANDBOX_SUFFIX: &str = "-sandbox";
+
 /// Both platforms on one bridge.
 pub struct ByTemplate {
     /// For VM templates with a disk image.
@@ -27,7 +30,7 @@ impl ByTemplate {
 
 impl GuestPlatform for ByTemplate {
     fn power_on(&self, spec: GuestSpec) -> BoxFuture<'_, Result<(), GuestError>> {
-        if spec.boot_disk.is_some() {
+        if spec.boot_disk.is_some() && !spec.image.ends_with(SANDBOX_SUFFIX) {
             self.qemu.power_on(spec)
         } else {
             self.sandboxes.power_on(spec)

@@ -29,7 +29,7 @@ use clap::Args;
 use environment::{
     Inputs,
     crash_points::CrashPoints,
-    management::Management,
+    management::{self, Management},
     managers::{Launcher, Manager},
     manifests,
     network::{Guests, Network},
@@ -83,16 +83,14 @@ impl Tier {
         let logs = dir.join("logs");
         fs::create_dir_all(&logs)?;
         let network = Network::new(Guests::Memory)?;
-        let management = Management::start(&inputs.toolchain, dir, &logs, &network).await?;
+        let management = management::start(&inputs.toolchain, dir, &logs, &network).await?;
         management.apply(&core_definitions()?).await?;
         let crash_points = CrashPoints::create(dir.join("crash-points"))?;
         let launcher = Launcher {
             release: None,
             management: &management,
             inputs,
-            dir,
             crash_points: &crash_points,
-            first_port: network.managers,
         };
         let overlay = paths::workspace().join("deploy/cert-manager");
         management

@@ -1,5 +1,5 @@
 # Exceptions when a scenario follows the manual. All other blocks of `sh` and `diff` run, with the replacements of
-# `values` in manual.rs or first_cluster.rs.
+# `values` in manual.rs.
 #
 # block   text that identifies the block
 # before  commands in one line that do what the text of the page asks the user to do
@@ -8,25 +8,9 @@
 - page: docs/tutorial.md
   skip: The commands need the demo. The scenario "the tutorial works" runs them.
 - page: docs/first-cluster.md
-  skip: The commands need real nodes. The scenario "the path to the first cluster works" runs them.
-  exceptions:
-  - block: cargo xtask release
-    skip: The build takes many minutes. The scenario "a cluster manages itself with released images" needs and runs it.
-  - block: install -D target/releases/kubectl-basalt
-    before: cp "$(command -v kubectl-basalt)" target/releases/kubectl-basalt-linux-amd64
-  - block: cargo xtask image
-    skip: Tests have no internet access. The scenarios with QEMU guests build an image.
-  - block: kind create cluster
-    skip: Tests have no Docker. Their management cluster runs as processes.
-  # While the namespace of its last probe is being deleted, clusterctl takes cert-manager for missing.
-  - block: clusterctl init
-    before: kubectl wait --for=delete --timeout=2m namespace/cert-manager-test
-  - block: adapter import
-    skip: >-
-      The VMs of an imported template run in QEMU, which is too slow for five machines. The scenarios with QEMU guests
-      import the node image.
-  - block: nginx-unprivileged
-    skip: Tests have no internet access. The registry of the simulated site already has an image `web`.
+  skip: The commands need real nodes. The scenarios of the installer run them.
+- page: docs/installer.md
+  skip: The commands need real nodes. The scenarios of the installer run them.
 - page: docs/install.md
   skip: >-
     The scenario "a cluster manages itself with released images" installs a release with clusterctl. The other commands

@@ -11,10 +11,10 @@ use environment::{
     Environment, Inputs, Setup, SiteSetup, cluster::Shape, inventory, network::Network, site,
     steps, versions, vm_template,
 };
-use xtask::{fleet::name, packages, progress::Progress};
+use xtask::{fleet::name, packages, paths, progress::Progress};
 
 use super::{
-    chinese_names, earlier_releases, manual,
+    chinese_names, earlier_releases, installer, manual,
     options::Options,
     permissions, placement,
     scenario::{Endpoint, Scenario, ScenarioContext},
@@ -151,6 +151,7 @@ async fn start(
     placement::add_compute_clusters(&mut inventory)?;
     chinese_names::add_to(&mut inventory)?;
     vm_template::add_share(&mut inventory);
+    installer::add_share(&mut inventory, &paths::run_dir(&options.environment))?;
     let site = site::Options {
         balancers,
         inventory: Some(inventory),

@@ -5,7 +5,7 @@ use xtask::needs::Need;
 
 use super::{
     air_gap, bad_input, chinese_names, class, clusterctl, crashes, debian_host, default_template,
-    earlier_releases, external, first_cluster, first_workload, flavors, gitops, guards, in_place,
+    earlier_releases, external, first_workload, flavors, gitops, guards, in_place, installer,
     kubernetes_tests, lifecycle, lost_quorum, machine_pool, manual, mistakes, outages, outdated,
     qemu, recovery, remediation, rotation,
     scenario::{Cluster, Endpoint, Scenario, Variant, When},
@@ -804,14 +804,21 @@ pub const SCENARIOS: &[Scenario] = &[
         function: one_cluster!(class::edits::run),
     },
     Scenario {
-        name: "the path to the first cluster works",
+        name: "installer: the path to the first cluster works",
         clusters: &[],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::InTurn,
-            needs: &[],
-        }],
-        function: |context| Box::pin(first_cluster::run(context.environment, context.progress)),
+        variants: &[installer::VARIANT],
+        function: |context| {
+            Box::pin(installer::first_cluster::run(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
+        name: "installer: mistakes, and a kill in each stage",
+        clusters: &[],
+        variants: &[installer::VARIANT],
+        function: |context| Box::pin(installer::kills::run(context.environment, context.progress)),
     },
     Scenario {
         name: "a first workload keeps its volumes and its address",

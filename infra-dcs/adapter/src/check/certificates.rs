@@ -5,11 +5,17 @@ use std::{collections::BTreeMap, fmt::Write};
 use aws_lc_rs::digest;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use dcs_proto::v1::OpenSessionRequest;
+use serde_json::json;
 use tokio::task::JoinSet;
 use url::Url;
 
 use super::CONCURRENT_HOSTS;
-use crate::{inventory, session::Sessions, vrm};
+use crate::{
+    inventory,
+    output::{Output, print},
+    session::Sessions,
+    vrm,
+};
 
 pub(super) const ADVICE: &str = "These certificates were presented, and are not verified. Compare \
                                  their fingerprints with those at the site, then set them as \
@@ -66,20 +72,41 @@ pub(super) async fn bundle(
     Some(entries).filter(|entries| !entries.is_empty())
 }
 
-/// Formats a certificate with its servers and its fingerprint, as OpenSSL and browsers show it.
-fn entry(certificate: &[u8], mut servers: Vec<String>) -> String {
-    servers.sort();
-    servers.dedup();
+/// Prints the certificate that a server presents, without a login.
+pub(crate) async fn show(url: &Url, output: Output) -> Result<(), String> {
+    let server = url.origin().ascii_serialization();
+    let certificate = vrm::presented_certificate(&server).await.ok_or_else(|| {
+        format!("{server} does not answer with TLS; check its address and port, and the firewalls")
+    })?;
+    let bundle = entry(&certificate, vec![server]);
+    match output {
+        Output::Json => {
+            print(&json!({"fingerprint": fingerprint(&certificate), "caBundle": bundle}));
+        }
+        Output::Text => print(&bundle.trim_end()),
+    }
+    Ok(())
+}
+
+/// Returns the SHA-256 fingerprint, as OpenSSL and browsers show it.
+fn fingerprint(certificate: &[u8]) -> String {
     let hash = digest::digest(&digest::SHA256, certificate);
-    let fingerprint: Vec<_> = hash
+    let bytes: Vec<_> = hash
         .as_ref()
         .iter()
         .map(|byte| format!("{byte:02X}"))
         .collect();
+    bytes.join(":")
+}
+
+/// Formats a certificate with its servers and its fingerprint.
+fn entry(certificate: &[u8], mut servers: Vec<String>) -> String {
+    servers.sort();
+    servers.dedup();
     let mut text = format!(
         "# {}\n# SHA-256 {}\n-----BEGIN CERTIFICATE-----\n",
         servers.join(", "),
-        fingerprint.join(":")
+        fingerprint(certificate)
     );
     for line in certificate.chunks(LINE) {
         let _ = writeln!(text, "{}", STANDARD.encode(line));

@@ -623,7 +623,7 @@ pub(super) async fn grow_disk(
     }
 }
 
-pub(super) async fn console(
+pub(crate) async fn console(
     session: &Session,
     request: GetConsoleRequest,
 ) -> Result<Console, MachineError> {

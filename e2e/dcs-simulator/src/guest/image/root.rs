@@ -96,6 +96,11 @@ pub const FILES: &[RootFile] = &[
         0o644,
         include_str!("rootfs/hosts.toml.in"),
     ),
+    file(
+        "usr/sbin/mount.nfs",
+        0o755,
+        include_str!("rootfs/mount-nfs.sh"),
+    ),
     file("usr/bin/kubeadm", 0o755, include_str!("rootfs/kubeadm.sh")),
     file(
         "usr/sbin/restorecon",

@@ -7,6 +7,7 @@
 //! ```
 
 use std::{
+    collections::BTreeMap,
     ffi::OsString,
     fs, io,
     os::unix::process::CommandExt,
@@ -87,6 +88,8 @@ pub struct Launch {
     pub console: String,
     /// Medium in the CD-ROM drive.
     pub medium: Medium,
+    /// The directory of each NFS share by its address.
+    pub shares: BTreeMap<String, PathBuf>,
 }
 
 impl Launch {
@@ -160,6 +163,7 @@ fn boot(vm_dir: &Path) -> Result<()> {
     first_boot::provide(&launch, vm_dir, &root)?;
     mount_kernel(&launch, vm_dir, &root)?;
     mount_devices(&launch, &root)?;
+    mount_shares(&launch, &root)?;
     rustix::system::sethostname(b"localhost")?;
     enter_root(&root)?;
     drop_capabilities()?;
@@ -278,6 +282,20 @@ fn mount_kernel(launch: &Launch, vm_dir: &Path, root: &Path) -> Result<()> {
         file_system(kind, &groups.join(name), safe, &data)?;
     }
     mount_remount(&groups, MountFlags::RDONLY, "mode=755").context("read-only /sys/fs/cgroup")?;
+    Ok(())
+}
+
+/// Puts the shares where the image's substitute for `mount.nfs` finds them.
+fn mount_shares(launch: &Launch, root: &Path) -> Result<()> {
+    for (address, directory) in launch
+        .shares
+        .iter()
+        .filter(|(_, directory)| directory.is_dir())
+    {
+        let target = root.join("run/shares").join(address);
+        fs::create_dir_all(&target)?;
+        mount_bind(directory, &target).with_context(|| format!("share {address}"))?;
+    }
     Ok(())
 }
 

@@ -10,7 +10,7 @@
 //! Sandboxes do not isolate hostile code.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fs,
     path::{Path, PathBuf},
     process::Stdio,
@@ -75,6 +75,8 @@ pub struct SandboxConfig {
     pub bridge: String,
     /// Path of `basalt-dcs-simulator`, which starts VMs (see [`launch`]).
     pub launcher: PathBuf,
+    /// The directory of each NFS share by its address.
+    pub shares: BTreeMap<String, PathBuf>,
 }
 
 /// The platform for sandboxes.
@@ -232,6 +234,7 @@ impl Site {
             hierarchies: self.groups.names(),
             disks: resources.disks.clone(),
             console: console.path.clone(),
+            shares: self.config.shares.clone(),
             medium,
         };
         fs::write(

@@ -29,6 +29,7 @@ pub async fn boot(args: BootArgs) -> Result<()> {
     let hardware = fs::read(&args.hardware)
         .with_context(|| format!("cannot read {}", args.hardware.display()))?;
     let config = SandboxConfig {
+        shares: Default::default(),
         data_dir: args.data_dir,
         image: ImageDir::open(&args.image_dir)?,
         bridge: args.bridge,

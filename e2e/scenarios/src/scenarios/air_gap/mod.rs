@@ -2,7 +2,6 @@
 //! the registry inside.
 
 mod outside;
-mod registry;
 
 use std::{fs, time::Duration};
 
@@ -10,10 +9,10 @@ use anyhow::{Result, ensure};
 use environment::{Environment, cluster::Shape, example, kubectl::Kubectl, steps, versions, wait};
 use xtask::progress::Progress;
 
-use self::registry::Registry;
 use super::{
     class,
     hardening::{self, Issuer},
+    private_registry::Registry,
     user::User,
     workload,
 };

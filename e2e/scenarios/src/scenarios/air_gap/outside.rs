@@ -4,36 +4,25 @@
 use std::{fs, os::unix::fs::symlink};
 
 use anyhow::Result;
-use environment::{Environment, mirror::REGISTRY_PORT, versions};
-use regex::Regex;
+use environment::{Environment, versions};
 use serde_json::json;
 use xtask::{providers::RELEASED, repository::Repository, toolchain};
 
-use crate::scenarios::{user::User, workload};
+use crate::scenarios::{
+    internet::{CORE, file_of_core, redirect_registries},
+    user::User,
+    workload,
+};
 
-/// Images of the management cluster that are not built here. Its managers run as processes, so any
-/// image stands in.
-const CORE: &str = "registry.k8s.io/cluster-api/cluster-api-controller";
+/// The managers run as processes, so any image stands in for this one and for that of core.
 const CERT_MANAGER: &str = "quay.io/jetstack/cert-manager-controller";
 
 /// Provides the release, both versions of kubeadm and the workload in the user's directory.
 pub async fn provide(environment: &mut Environment, user: &User<'_>, registry: &str) -> Result<()> {
-    let public = format!("{}:{REGISTRY_PORT}", environment.network.site_address());
-    let hosts =
-        ["registry.k8s.io", "ghcr.io", "quay.io", "docker.io"].map(|host| (host, public.clone()));
-    let stand_ins = [CORE, CERT_MANAGER].map(|image| (image, format!("{public}/pause")));
-    let redirect = |(prefix, location): &(&str, String)| {
-        format!("[[registry]]\nprefix = \"{prefix}\"\nlocation = \"{location}\"\ninsecure = true\n")
-    };
-    let settings = user.dir.join(".config/containers");
-    fs::create_dir_all(&settings)?;
-    fs::write(
-        settings.join("registries.conf"),
-        hosts
-            .iter()
-            .chain(&stand_ins)
-            .map(redirect)
-            .collect::<String>(),
+    redirect_registries(
+        environment.network,
+        &user.dir,
+        &[(CORE, "pause"), (CERT_MANAGER, "pause")],
     )?;
 
     let release = user.dir.join("target/releases");
@@ -57,12 +46,11 @@ pub async fn provide(environment: &mut Environment, user: &User<'_>, registry: &
     let core_version = toolchain::version_of("cluster-api")?;
     let core = format!("repository/cluster-api/{core_version}");
     fs::create_dir_all(release.join(&core))?;
-    // Upstream's source names an image for development, and its release the published one.
-    let development_image = Regex::new(r"\S+/cluster-api-controller:\S+")?;
     for file in ["core-components.yaml", "metadata.yaml"] {
-        let text = fs::read_to_string(environment.dir.join("releases").join(&core).join(file))?;
-        let text = development_image.replace(&text, format!("{CORE}:{core_version}"));
-        fs::write(release.join(&core).join(file), text.as_bytes())?;
+        fs::write(
+            release.join(&core).join(file),
+            file_of_core(environment, file)?,
+        )?;
     }
     let cert_manager = release.join("cert-manager/v1.21.1");
     let pod = json!({

@@ -82,7 +82,7 @@ async fn install_kinds(environment: &Environment, source: &Path) -> Result<()> {
 
 async fn start(environment: &Environment, progress: &Progress) -> Result<Process> {
     let mut manager = Command::new(toolchain::cluster_api::in_memory_provider(progress)?);
-    let port = Network::new(Guests::Memory)?.managers;
+    let port = Network::new(Guests::Memory)?.site;
     let health = format!("127.0.0.1:{}", port + 1);
     manager
         .arg(format!(

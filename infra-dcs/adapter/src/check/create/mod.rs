@@ -88,6 +88,9 @@ pub async fn run(
             return None;
         }
     };
+    if options.clean_up {
+        return None;
+    }
     trial.is_started = true;
     let created = trial.create(&plan, &options.guest).await;
     let mut not_tried = plan::not_tried(options);

@@ -198,6 +198,9 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         };
         self.begin("find VM")?;
         self.remove(&plan, false).await?;
+        if options.clean_up {
+            return Ok(plan);
+        }
         self.check_address(&options.guest).await?;
         let message = format!(
             "creating VM {NAME} from {}, with {CPUS} CPUs, {MEMORY_MIB} MiB and {total_gib} GiB of \

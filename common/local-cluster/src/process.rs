@@ -1,6 +1,8 @@
 //! Processes with log files.
 
 use std::{
+    collections::HashSet,
+    ffi::OsStr,
     fs::File,
     io::{Read, Seek, SeekFrom},
     path::{Path, PathBuf},
@@ -10,10 +12,52 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
+use tokio::{
+    io::AsyncWriteExt,
+    process::{Child, Command},
+    time::timeout,
+};
+
+use crate::child;
 
 /// Time between SIGTERM and SIGKILL.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
+
+/// Time between two lines of [`Process::follow`].
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(45);
+
+/// Timeout of [`output`].
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// A directory of programs, and how they are started.
+#[derive(Clone)]
+pub struct Programs {
+    directory: PathBuf,
+    launch: fn(&Path) -> Command,
+}
+
+impl Programs {
+    /// Returns programs that are started as usual.
+    pub fn new(directory: &Path) -> Self {
+        Self {
+            directory: directory.to_owned(),
+            launch: |program| Command::new(program),
+        }
+    }
+
+    /// Returns programs that are started with [`child::command`].
+    pub fn ending_with_parent(directory: &Path) -> Self {
+        Self {
+            directory: directory.to_owned(),
+            launch: child::command,
+        }
+    }
+
+    /// Returns a command for a program of the directory.
+    pub fn command(&self, name: &str) -> Command {
+        (self.launch)(&self.directory.join(name))
+    }
+}
 
 /// A process.
 pub struct Process {
@@ -39,7 +83,7 @@ impl Process {
             .with_context(|| {
                 format!(
                     "cannot start {name} ({})",
-                    command.as_std().get_program().display()
+                    child::program_of(command).display()
                 )
             })?;
         Ok(Self {
@@ -95,7 +139,20 @@ impl Process {
 
     /// Waits until the process ends successfully.
     pub async fn finish(&mut self, limit: Duration) -> Result<()> {
-        let ended = tokio::time::timeout(limit, self.child.wait()).await;
+        self.follow(limit, |_| ()).await
+    }
+
+    /// Like [`Self::finish`], and shows the last line of the log from time to time.
+    pub async fn follow(&mut self, limit: Duration, show: impl Fn(&str)) -> Result<()> {
+        let wait = async {
+            loop {
+                match timeout(FOLLOW_INTERVAL, self.child.wait()).await {
+                    Ok(status) => return status,
+                    Err(_) => show(self.tail().lines().last().unwrap_or_default()),
+                }
+            }
+        };
+        let ended = timeout(limit, wait).await;
         let how = match ended {
             Ok(status) => match status? {
                 status if status.success() => return Ok(()),
@@ -120,10 +177,7 @@ impl Process {
         {
             let _ = kill_process(pid, Signal::TERM);
         }
-        if tokio::time::timeout(GRACE_PERIOD, self.child.wait())
-            .await
-            .is_err()
-        {
+        if timeout(GRACE_PERIOD, self.child.wait()).await.is_err() {
             self.kill().await;
         }
     }
@@ -145,37 +199,42 @@ impl Process {
         }
         let text = String::from_utf8_lossy(&text);
         let all: Vec<&str> = text.lines().collect();
-        all[all.len().saturating_sub(LINES)..].join("\n")
+        // Retries repeat their lines.
+        let mut last = all[all.len().saturating_sub(LINES)..].to_vec();
+        let mut seen = HashSet::new();
+        last.reverse();
+        last.retain(|line| seen.insert(*line));
+        last.reverse();
+        last.join("\n")
     }
 }
 
-/// Runs a program with this standard input, and returns its standard output.
-pub async fn output(command: &mut Command, input: Option<&[u8]>) -> Result<String> {
-    use tokio::io::AsyncWriteExt;
-    let shown = xtask::command::display(command.as_std());
-    let stdin = if input.is_some() {
-        Stdio::piped()
-    } else {
-        Stdio::null()
-    };
+/// Starts a program with pipes for its output, and writes its whole input.
+pub async fn spawn_piped(command: &mut Command, input: &[u8]) -> Result<Child> {
     let spawned = command
-        .stdin(stdin)
+        .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn();
-    let mut child = spawned.with_context(|| format!("cannot start `{shown}`"))?;
-    if let (Some(bytes), Some(mut pipe)) = (input, child.stdin.take()) {
-        pipe.write_all(bytes)
+    let mut child = spawned.with_context(|| format!("cannot start `{}`", display(command)))?;
+    if let Some(mut pipe) = child.stdin.take() {
+        // A program that ends without reading its input reports the reason itself.
+        let _ = timeout(COMMAND_TIMEOUT, pipe.write_all(input))
             .await
-            .with_context(|| format!("`{shown}` did not read its input"))?;
+            .with_context(|| format!("`{}` does not read its input", display(command)))?;
     }
-    let output = tokio::time::timeout(Duration::from_secs(180), child.wait_with_output());
-    let output = output
+    Ok(child)
+}
+
+/// Runs a program with this standard input, and returns its standard output.
+pub async fn output(command: &mut Command, input: Option<&[u8]>) -> Result<String> {
+    let shown = display(command);
+    let child = spawn_piped(command, input.unwrap_or_default()).await?;
+    let output = timeout(COMMAND_TIMEOUT, child.wait_with_output())
         .await
-        .with_context(|| format!("`{shown}` takes longer than 180 s"))??;
+        .with_context(|| format!("`{shown}` takes longer than {COMMAND_TIMEOUT:?}"))??;
     if !output.status.success() {
-        // The summary of a test run shows only the first line of a failure.
         bail!(
             "`{shown}` ended with {}: {}",
             output.status,
@@ -183,4 +242,20 @@ pub async fn output(command: &mut Command, input: Option<&[u8]>) -> Result<Strin
         );
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Returns the name of a command's program, and its arguments.
+pub fn display(command: &Command) -> String {
+    let name = Path::new(child::program_of(command)).file_name();
+    let words: Vec<_> = name
+        .into_iter()
+        .chain(command.as_std().get_args())
+        .map(OsStr::to_string_lossy)
+        .collect();
+    words.join(" ")
+}
+
+/// Returns a flag whose value is a path.
+pub fn path_flag(name: &str, path: impl AsRef<Path>) -> String {
+    format!("--{name}={}", path.as_ref().display())
 }

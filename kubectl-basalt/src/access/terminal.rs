@@ -1,11 +1,13 @@
-//! Asks for a confirmation, and shows the progress of long work.
+//! Asks questions, and shows the progress of long work.
 
 use std::{
     io::{self, Write},
     time::Instant,
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+
+use crate::new::Question;
 
 /// Lines of progress, with the time since the first.
 pub struct Lines {
@@ -14,7 +16,8 @@ pub struct Lines {
 }
 
 impl Lines {
-    pub fn new() -> Self {
+    /// Starts the time.
+    pub fn start() -> Self {
         Self {
             started: Instant::now(),
             last: String::new(),
@@ -30,6 +33,7 @@ impl Lines {
     }
 }
 
+/// Returns whether the user types the name of the cluster.
 pub async fn confirms(cluster: &str) -> Result<bool> {
     print!("\nType the name of the cluster to continue: ");
     io::stdout().flush()?;
@@ -39,4 +43,25 @@ pub async fn confirms(cluster: &str) -> Result<bool> {
     let answer = answer.await?.transpose()?;
     println!();
     Ok(answer.is_some_and(|line| line.trim() == cluster))
+}
+
+/// Shows a question, and reads the answer.
+pub fn ask(question: &Question<'_>, problem: Option<&str>) -> Result<String> {
+    match problem {
+        Some(problem) => eprintln!("--{}: {problem}", question.flag),
+        None => eprintln!(),
+    }
+    for (choice, number) in question.choices.into_iter().flatten().zip(1..) {
+        eprintln!("{number:>4}  {choice}");
+    }
+    let optional = if question.is_optional {
+        " (optional)"
+    } else {
+        ""
+    };
+    eprint!("{}{optional}: ", question.text);
+    Ok(io::stdin()
+        .lines()
+        .next()
+        .context("the input has ended; nothing was written")??)
 }

@@ -1,4 +1,4 @@
-//! The registry inside the gap: a real one that is empty at first, and demands TLS and a login.
+//! The registry of a site: a real one that is empty at first, and demands TLS and a login.
 
 use std::{
     fs,
@@ -15,7 +15,7 @@ use tokio::process::Command;
 use xtask::{progress::Progress, unpacked};
 
 /// The password of both users, and its bcrypt hash.
-const PASSWORD: &str = "pull-and-push";
+pub const PASSWORD: &str = "pull-and-push";
 const HASH: &str = "$2b$04$NlSQ3.JFFPxCa9gf2CK.6.Ks0Kid1KpkCUoofIahsCDHIN.aj9CTW";
 
 /// A registry, which runs until it is dropped.

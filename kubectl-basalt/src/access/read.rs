@@ -1,8 +1,10 @@
 //! Reads objects of the management cluster with one call for each kind.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
+use crate::object::{ListError, ObjectReference};
 use anyhow::{Context, Result, bail};
+use clap::Args;
 use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
@@ -14,9 +16,8 @@ use kube::{
         params::{GetParams, ListParams},
     },
 };
-use kubectl_basalt::object::{ListError, ObjectReference};
 
-use crate::{arguments::Connection, client};
+use super::client;
 
 /// Timeout for a call.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,13 +27,16 @@ pub const PARALLEL: usize = 8;
 const ADD_ONS: &str = "addons.cluster.x-k8s.io";
 const BOOTSTRAP: &str = "bootstrap.cluster.x-k8s.io";
 const CORE: &str = "cluster.x-k8s.io";
+/// API group of the DCS provider.
 pub const INFRASTRUCTURE: &str = "infrastructure.cluster.x-k8s.io";
 
 /// A kind of objects.
 pub struct Kind {
+    /// API group.
     pub group: &'static str,
     /// The version that the plugin knows. If it is not served, the preferred one is read.
     pub version: &'static str,
+    /// Name of the kind.
     pub name: &'static str,
 }
 
@@ -51,8 +55,15 @@ impl Kind {
     }
 }
 
+/// The kind of clusters.
+pub const CLUSTER: Kind = Kind::new(CORE, "v1beta2", "Cluster");
+/// The kind in which clusterctl lists the installed providers.
+pub const PROVIDER: Kind = Kind::new("clusterctl.cluster.x-k8s.io", "v1alpha3", "Provider");
+/// The kind of classes.
 pub const CLASS: Kind = Kind::new(CORE, "v1beta2", "ClusterClass");
+/// The kind that names the site of a cluster.
 pub const DCS_CLUSTER: Kind = Kind::new(INFRASTRUCTURE, "v1beta1", "DCSCluster");
+/// The kind of add-ons.
 pub const RESOURCE_SET: Kind = Kind::new(ADD_ONS, "v1beta2", "ClusterResourceSet");
 const CONFIG: Kind = Kind::new(BOOTSTRAP, "v1beta2", "KubeadmConfig");
 const CONFIG_TEMPLATE: Kind = Kind::new(BOOTSTRAP, "v1beta2", "KubeadmConfigTemplate");
@@ -60,7 +71,7 @@ const MACHINE_TEMPLATE: Kind = Kind::new(INFRASTRUCTURE, "v1beta1", "DCSMachineT
 
 /// Kinds that `describe` and `why` read, and those that `doctor` reads.
 pub const COMMON: [Kind; 8] = [
-    Kind::new(CORE, "v1beta2", "Cluster"),
+    CLUSTER,
     Kind::new(CORE, "v1beta2", "Machine"),
     Kind::new(CORE, "v1beta2", "MachineDeployment"),
     Kind::new(CORE, "v1beta2", "MachineHealthCheck"),
@@ -94,20 +105,50 @@ pub const DOCTOR_DETAILS: [Kind; 3] = [RESOURCE_SET, CONFIG, CONFIG_TEMPLATE];
 
 /// The result of listing several kinds.
 pub struct Listed {
+    /// The objects of all kinds.
     pub objects: Vec<DynamicObject>,
+    /// The kinds that could not be read.
     pub errors: Vec<ListError>,
+}
+
+impl Listed {
+    /// Returns the objects if all kinds could be read.
+    pub fn complete(self) -> Result<Vec<DynamicObject>> {
+        match self.errors.first() {
+            Some(error) => bail!("cannot list {error}"),
+            None => Ok(self.objects),
+        }
+    }
 }
 
 /// A result that may be incomplete.
 pub struct Partial<T> {
+    /// What was read.
     pub found: T,
     /// What could not be read, and why.
     pub unreadable: Vec<String>,
 }
 
+/// The flags that select a cluster and a namespace.
+#[derive(Args, Default)]
+#[command(about = None, long_about = None)]
+pub struct Connection {
+    /// Namespace of the objects [default: that of the kubeconfig]
+    #[arg(short, long, global = true)]
+    pub namespace: Option<String>,
+    /// Path of the kubeconfig [default: that of kubectl]
+    #[arg(long, global = true)]
+    pub kubeconfig: Option<PathBuf>,
+    /// Context of the kubeconfig
+    #[arg(long, global = true)]
+    pub context: Option<String>,
+}
+
 /// A client, and the namespace to read.
 pub struct Target {
+    /// Client of the management cluster.
     pub client: Client,
+    /// The namespace of the flags, or else of the kubeconfig.
     pub namespace: String,
 }
 
@@ -162,6 +203,15 @@ pub async fn objects(client: &Client, namespace: Option<&str>, further: &[Kind])
         Some(list(client, namespace, resource, ListParams::default()))
     });
     Ok(collect(join_all(lists).await))
+}
+
+/// Reads the kinds that `describe` and `why` use.
+pub async fn to_explain(client: &Client, namespace: Option<&str>) -> Result<Listed> {
+    let mut listed = objects(client, namespace, &OWNERS).await?;
+    listed
+        .objects
+        .extend(optional(client, namespace, &DETAILS).await.objects);
+    Ok(listed)
 }
 
 /// Reads kinds in the version that the plugin knows, for callers that can do without them.

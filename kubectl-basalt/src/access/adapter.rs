@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use futures::future::join3;
+use futures::future::{OptionFuture, join3};
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::{
     Api, Client, Error, ResourceExt,
@@ -11,7 +11,7 @@ use kube::{
     core::{Selector, params::ListParams},
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::timeout,
 };
 
@@ -19,10 +19,24 @@ use tokio::{
 pub const TIMEOUT: Duration = Duration::from_secs(300);
 /// Label of everything that belongs to the provider.
 pub const PROVIDER: &str = "cluster.x-k8s.io/provider=infrastructure-dcs";
+/// Namespace of the provider, unless its installation has named another one.
+pub const DEFAULT_NAMESPACE: &str = "capdcs-system";
+
 const CONTAINER: &str = "adapter";
 const PROGRAM: &str = "/basalt-dcs-adapter";
 /// Size of the parts in which the input is sent.
 const PART: usize = 64 << 10;
+
+/// Time limit for a command that clones or imports disks.
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
+
+/// How a command has ended.
+pub struct Ended {
+    /// Whether its exit code is known to be 0.
+    pub has_succeeded: bool,
+    /// The reason if it has not succeeded.
+    pub problem: String,
+}
 
 /// A running adapter.
 pub struct Adapter {
@@ -91,22 +105,35 @@ impl Adapter {
 
     /// Runs a command of the adapter. Returns its output in JSON.
     pub async fn run(&self, command: &str, input: &[u8]) -> Result<String> {
-        let output = timeout(TIMEOUT, self.execute(command, input)).await;
-        output.with_context(|| format!("no result within {} s", TIMEOUT.as_secs()))?
+        self.output(&[command, "--output", "json"], input).await
     }
 
-    async fn execute(&self, command: &str, input: &[u8]) -> Result<String> {
+    /// Runs the adapter with these arguments, and returns its output, also if it reports problems.
+    pub async fn output(&self, arguments: &[&str], input: &[u8]) -> Result<String> {
+        let mut output = Vec::new();
+        let ended = timeout(TIMEOUT, self.execute(arguments, input, &mut output)).await;
+        let ended =
+            ended.with_context(|| format!("no result within {} s", TIMEOUT.as_secs()))??;
+        if output.is_empty() {
+            bail!("{}", ended.problem.lines().next().unwrap_or_default());
+        }
+        Ok(String::from_utf8(output)?)
+    }
+
+    /// Runs the adapter, and passes its output on as it arrives.
+    pub async fn execute(
+        &self,
+        arguments: &[&str],
+        input: &[u8],
+        output: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<Ended> {
         let parameters = AttachParams::default()
             .container(CONTAINER)
             .stdin(true)
             .max_stdin_buf_size(PART);
         let mut process = match self
             .pods
-            .exec(
-                &self.pod,
-                [PROGRAM, command, "--output", "json"],
-                &parameters,
-            )
+            .exec(&self.pod, [&[PROGRAM], arguments].concat(), &parameters)
             .await
         {
             Err(Error::Api(status)) if status.code == 403 => {
@@ -128,29 +155,28 @@ impl Adapter {
             bail!("the streams of the command are not available");
         };
         let status = process.take_status();
-        let mut output = String::new();
+
         let mut errors = String::new();
         // The input remains open: without version 5 of the protocol, its end would close the
         // connection.
         let (_, read, _) = join3(
             stdin.write_all(input),
-            stdout.read_to_string(&mut output),
+            tokio::io::copy(&mut stdout, output),
             stderr.read_to_string(&mut errors),
         )
         .await;
         read.context("cannot read the output")?;
-        if output.is_empty() {
-            let status = match status {
-                Some(status) => status.await.and_then(|status| status.message),
-                None => None,
-            };
-            let problem = errors.lines().next().map(str::to_owned).or(status);
-            bail!(
-                "{}",
-                problem.unwrap_or_else(|| "the connection to the Pod was closed".to_owned())
-            );
-        }
-        Ok(output)
+        let status = OptionFuture::from(status)
+            .await
+            .flatten()
+            .unwrap_or_default();
+        let problem = Some(errors)
+            .filter(|errors| !errors.is_empty())
+            .or(status.message);
+        Ok(Ended {
+            has_succeeded: status.status.as_deref() == Some("Success"),
+            problem: problem.unwrap_or_else(|| "the connection to the Pod was closed".to_owned()),
+        })
     }
 }
 

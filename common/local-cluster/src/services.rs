@@ -9,23 +9,19 @@ use tokio::{
     net::{TcpStream, UnixListener, UnixStream},
 };
 
-use crate::providers;
+use crate::ports::Ports;
 
 /// Serves the API server, which requests each connection with `CONNECT` and the address of a
 /// Service.
-pub async fn serve(listener: UnixListener, client: Client, first_port: u16) {
+pub async fn serve(listener: UnixListener, client: Client, ports: Ports) {
     while let Ok((stream, _)) = listener.accept().await {
         let client = client.clone();
         // If this fails, the API server reports that the webhook cannot be called.
-        tokio::spawn(async move {
-            forward(BufReader::new(stream), client, first_port)
-                .await
-                .ok()
-        });
+        tokio::spawn(async move { forward(BufReader::new(stream), client, ports).await.ok() });
     }
 }
 
-async fn forward(mut stream: BufReader<UnixStream>, client: Client, first_port: u16) -> Result<()> {
+async fn forward(mut stream: BufReader<UnixStream>, client: Client, ports: Ports) -> Result<()> {
     let mut request = String::new();
     while !request.ends_with("\r\n\r\n") {
         ensure!(
@@ -48,7 +44,7 @@ async fn forward(mut stream: BufReader<UnixStream>, client: Client, first_port: 
         .iter()
         .find(is_called)
         .context("no Service has this address")?;
-    let port = providers::webhook_port(service.metadata.namespace.as_deref(), first_port)?;
+    let port = ports.webhook(service.metadata.namespace.as_deref().unwrap_or_default())?;
     let mut manager = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
     copy_bidirectional(&mut stream, &mut manager).await?;

@@ -1,8 +1,4 @@
-//! The providers of an environment, and where they are installed.
-
-use anyhow::{Context, Result};
-
-use crate::network::PORTS_PER_MANAGER;
+//! The providers of a management cluster, and where they are installed.
 
 /// A provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +49,7 @@ pub const DCS: Provider = Provider {
     service_account: "capdcs-manager",
 };
 
-/// The add-on for backups. An environment starts without it.
+/// The add-on for backups. It is not among [`ALL`].
 pub const BACKUP: Provider = Provider {
     name: "backup",
     namespace: "basalt-backup-system",
@@ -62,16 +58,3 @@ pub const BACKUP: Provider = Provider {
 
 /// All providers. Their order determines the ports of the managers.
 pub const ALL: [Provider; 4] = [CORE, BOOTSTRAP, CONTROL_PLANE, DCS];
-
-/// Returns the webhook port of the manager in a namespace. Those for health and diagnostics follow.
-pub fn webhook_port(namespace: Option<&str>, first_port: u16) -> Result<u16> {
-    let ports = (first_port..).step_by(usize::from(PORTS_PER_MANAGER));
-    let found = ALL
-        .iter()
-        .chain([&BACKUP])
-        .zip(ports)
-        .find(|(provider, _)| Some(provider.namespace) == namespace);
-    found
-        .map(|(_, port)| port)
-        .with_context(|| format!("no provider has the namespace {namespace:?}"))
-}

@@ -9,6 +9,7 @@ use std::{
 use anyhow::Result;
 use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair};
 use jiff::Timestamp;
+use serde_json::{Value, json};
 
 use crate::providers::ALL;
 
@@ -23,19 +24,20 @@ pub struct Pki {
 }
 
 impl Pki {
-    /// Creates all certificates and keys.
-    pub fn create(dir: &Path) -> Result<Self> {
-        fs::create_dir_all(dir.join("webhook"))?;
+    /// Keeps the CA and the key of the tokens if the directory has them, and issues all other
+    /// certificates again, so that none expires in a cluster that was stopped for a long time.
+    pub fn open(dir: &Path) -> Result<Self> {
+        if !dir.exists() {
+            create_keys(dir)?;
+        }
         let pki = Self {
             dir: dir.to_path_buf(),
         };
-        let ca = pki::generate_ca(
-            "basalt-management",
-            ALGORITHM,
-            pki::CA_DAYS,
-            Timestamp::now(),
-        )?;
-        fs::write(pki.ca(), &ca.certificate)?;
+        fs::create_dir_all(pki.webhook_dir())?;
+        let ca = KeyPair {
+            certificate: fs::read_to_string(pki.ca())?,
+            key: fs::read_to_string(pki.key("ca"))?.into(),
+        };
         let api_server = [
             "localhost",
             "kubernetes",
@@ -97,9 +99,6 @@ impl Pki {
             fs::write(pki.certificate(file), certificate)?;
             fs::write(pki.key(file), key)?;
         }
-        let service_account = pki::generate_key_pair(EncryptionAlgorithm::Rsa2048)?;
-        fs::write(pki.service_account_private(), service_account.key)?;
-        fs::write(pki.service_account_public(), service_account.certificate)?;
         Ok(pki)
     }
 
@@ -135,29 +134,72 @@ impl Pki {
 
     /// Returns a kubeconfig with a client certificate.
     pub fn client_kubeconfig(&self, server: &str, user: &str) -> String {
-        let credentials = format!(
-            "{{client-certificate: {}, client-key: {}}}",
-            self.certificate(user).display(),
-            self.key(user).display()
-        );
+        let credentials =
+            json!({"client-certificate": self.certificate(user), "client-key": self.key(user)});
         self.kubeconfig(server, &credentials, "default")
     }
 
     /// Returns a kubeconfig with a bearer token.
     pub fn token_kubeconfig(&self, server: &str, token: &str, namespace: &str) -> String {
-        self.kubeconfig(server, &format!("{{token: {token}}}"), namespace)
+        self.kubeconfig(server, &json!({"token": token}), namespace)
     }
 
-    fn kubeconfig(&self, server: &str, credentials: &str, namespace: &str) -> String {
-        let ca = self.ca();
-        format!(
-            "apiVersion: v1\nkind: Config\ncurrent-context: management\n\
-             clusters: [{{name: management, \
-                 cluster: {{server: \"{server}\", certificate-authority: {}}}}}]\n\
-             users: [{{name: user, user: {credentials}}}]\n\
-             contexts: [{{name: management, \
-                 context: {{cluster: management, user: user, namespace: {namespace}}}}}]\n",
-            ca.display()
-        )
+    fn kubeconfig(&self, server: &str, credentials: &Value, namespace: &str) -> String {
+        let cluster = json!({"server": server, "certificate-authority": self.ca()});
+        let context = json!({"cluster": "management", "user": "user", "namespace": namespace});
+        let kubeconfig = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "management",
+            "clusters": [{"name": "management", "cluster": cluster}],
+            "users": [{"name": "user", "user": credentials}],
+            "contexts": [{"name": "management", "context": context}],
+        });
+        kubeconfig.to_string()
+    }
+}
+
+/// Creates the directory with the lasting keys. It appears only when they are on the disk.
+fn create_keys(dir: &Path) -> Result<()> {
+    let partial = Pki {
+        dir: dir.with_extension("partial"),
+    };
+    fs::create_dir_all(&partial.dir)?;
+    let ca = pki::generate_ca(
+        "basalt-management",
+        ALGORITHM,
+        pki::CA_DAYS,
+        Timestamp::now(),
+    )?;
+    let tokens = pki::generate_key_pair(EncryptionAlgorithm::Rsa2048)?;
+    for (path, text) in [
+        (partial.ca(), &ca.certificate),
+        (partial.key("ca"), &ca.key),
+        (partial.service_account_public(), &tokens.certificate),
+        (partial.service_account_private(), &tokens.key),
+    ] {
+        fs::write(&path, text)?;
+        fs::File::open(path)?.sync_all()?;
+    }
+    Ok(fs::rename(partial.dir, dir)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_its_keys_and_repairs_other_files() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("pki");
+        let read = |path| fs::read_to_string(path).unwrap();
+        let first = Pki::open(&dir).unwrap();
+        let ca = read(first.ca());
+        let token_key = read(first.service_account_private());
+        fs::write(first.certificate("admin"), "").unwrap();
+
+        let second = Pki::open(&dir).unwrap();
+        assert_eq!(read(second.service_account_private()), token_key);
+        assert!(pki::is_issued_by(&read(second.certificate("admin")), &ca));
     }
 }

@@ -6,26 +6,29 @@ use std::{
     io::{self, IsTerminal},
 };
 
+use crate::{
+    doctor::sites::Sites,
+    object::{Objects, text},
+    orphans::{self, Login, Site},
+};
 use anyhow::{Context, Result, bail};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
     Api, Client, Error,
     core::{ApiResource, DynamicObject, GroupVersionKind, ObjectList},
 };
-use kubectl_basalt::{
-    doctor::sites::Sites,
-    object::{Objects, text},
-    orphans::{self, Login, Site},
-};
 use serde::de::DeserializeOwned;
 
-use crate::{adapter::Adapter, read};
+use super::{adapter::Adapter, read};
 
 /// Resources whose complete lists the adapter compares with a site.
 pub const COMPARED: [&str; 3] = ["dcsmachines", "dcsiphostnamepools", "dcsclusters"];
 
-/// Lists the objects without owner at the sites of a namespace, or of all.
-pub async fn orphans(client: &Client, namespace: Option<&str>) -> Result<orphans::Report> {
+/// Returns the objects for the adapter's command `orphans`, and the sites of a namespace, or of all.
+pub async fn compared_objects(
+    client: &Client,
+    namespace: Option<&str>,
+) -> Result<(Vec<u8>, BTreeSet<Site>)> {
     let mut input = Vec::new();
     // The claims of retained VMs. Without an IPAM provider or the right to list them,
     // there are none.
@@ -42,6 +45,12 @@ pub async fn orphans(client: &Client, namespace: Option<&str>) -> Result<orphans
     )?);
     let clusters: ObjectList<DynamicObject> = serde_json::from_str(&clusters)?;
     let sites = orphans::sites(&Objects::new(clusters.items), namespace);
+    Ok((input, sites))
+}
+
+/// Lists the objects without owner at the sites of a namespace, or of all.
+pub async fn orphans(client: &Client, namespace: Option<&str>) -> Result<orphans::Report> {
+    let (input, sites) = compared_objects(client, namespace).await?;
     let mut report = orphans::Report::default();
     report.unreadable = run_at_each(client, &sites, "orphans", &input, |_, output| {
         report.add(output)
@@ -107,12 +116,12 @@ async fn run_at_each(
             if let Some(refusal) = &site.refusal {
                 bail!("{refusal}");
             }
-            let secret = credentials(client, &adapter, &site.login).await?;
+            let secret = credentials(client, adapter.namespace(), &site.login).await?;
             if !done.contains(&destination(&secret)) {
                 if io::stderr().is_terminal() {
                     eprintln!("Running `{command}` for the {name} …");
                 }
-                let input = [input, &serde_json::to_vec(&secret)?, b"\n"].concat();
+                let input = [input, &as_input(&secret)?].concat();
                 add(&name, &adapter.run(command, &input).await?)
                     .context("the provider has another version")?;
                 done.insert(destination(&secret));
@@ -127,8 +136,12 @@ async fn run_at_each(
 }
 
 /// Reads the Secret of a site, with the ID of the site. The Secrets of identities are in the
-/// namespace of the adapter.
-pub async fn credentials(client: &Client, adapter: &Adapter, login: &Login) -> Result<Secret> {
+/// namespace of the provider.
+pub async fn credentials(
+    client: &Client,
+    provider_namespace: &str,
+    login: &Login,
+) -> Result<Secret> {
     let (namespace, name, site) = match login {
         Login::Secret { secret, site } => {
             (secret.namespace.as_str(), secret.name.clone(), site.clone())
@@ -137,7 +150,7 @@ pub async fn credentials(client: &Client, adapter: &Adapter, login: &Login) -> R
             let identity = identity(client, name).await?;
             let field = |pointer| text(&identity, pointer).to_owned();
             (
-                adapter.namespace(),
+                provider_namespace,
                 field("/spec/secretName"),
                 field("/spec/site"),
             )
@@ -148,6 +161,11 @@ pub async fn credentials(client: &Client, adapter: &Adapter, login: &Login) -> R
         secret.string_data = Some([("site".to_owned(), site)].into());
     }
     Ok(secret)
+}
+
+/// Returns a Secret as one line, after which the adapter does not wait for more input.
+pub fn as_input(secret: &Secret) -> Result<Vec<u8>> {
+    Ok((serde_json::to_string(secret)? + "\n").into_bytes())
 }
 
 /// Reads a `DCSClusterIdentity`.

@@ -1,0 +1,197 @@
+//! Builds a bundle with the command of the manual. Upstream's files are builds from source, which a
+//! server on loopback offers under upstream's paths.
+
+use std::{
+    fs,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use axum::{
+    Router,
+    http::{StatusCode, Uri},
+};
+use crypto::pki::sha256;
+use environment::{
+    Environment,
+    process::{self, Process, path_flag},
+};
+use serde_json::json;
+use tokio::{net::TcpListener, process::Command, task::JoinSet};
+use xtask::{
+    paths,
+    progress::Progress,
+    toolchain::{source_of, version_of},
+};
+
+use crate::scenarios::internet;
+
+/// Returns the archive. The scenarios of an environment share it.
+pub async fn build(
+    environment: &Environment,
+    command: &str,
+    progress: &Progress,
+) -> Result<PathBuf> {
+    let dir = environment.dir.join("bundle");
+    let archive = dir.join("basalt-bundle.tar.gz");
+    if archive.exists() {
+        return Ok(archive);
+    }
+    let stage = progress.stage("cargo xtask bundle");
+    let served = dir.join("internet");
+    publish(environment, &served).await?;
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let mirror = format!("--download-from=http://{}", listener.local_addr()?);
+    let read = move |uri: Uri| {
+        let file = served.join(uri.path().trim_start_matches('/'));
+        async { tokio::fs::read(file).await.or(Err(StatusCode::NOT_FOUND)) }
+    };
+    let mut server = JoinSet::new();
+    server.spawn(axum::serve(listener, Router::new().fallback(read)).into_future());
+    internet::redirect_registries(
+        environment.network,
+        &dir,
+        &[("docker.io/nginxinc/nginx-unprivileged", "web")],
+    )?;
+
+    let mut xtask = Command::new(environment.inputs.binaries.join("xtask"));
+    xtask.args(
+        command
+            .strip_prefix("cargo xtask")
+            .context("the page begins with another command")?
+            .split_whitespace(),
+    );
+    xtask.args([
+        mirror,
+        path_flag("release", paths::test_release()),
+        path_flag("node-image", node_image(&dir)?),
+        path_flag("output", &dir),
+    ]);
+    // skopeo finds its settings by the home directory, but so does Cargo.
+    let home = std::env::home_dir().unwrap_or_default();
+    for (variable, default) in [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")] {
+        xtask.env(
+            variable,
+            std::env::var_os(variable).unwrap_or(home.join(default).into()),
+        );
+    }
+    Process::start("xtask", xtask.env("HOME", &dir), &dir)?
+        .finish(Duration::from_secs(900))
+        .await?;
+    stage.done(format!("{} MiB", archive.metadata()?.len() >> 20));
+    Ok(archive)
+}
+
+async fn publish(environment: &Environment, root: &Path) -> Result<()> {
+    let program = |name: &str| environment.toolchain.join(name);
+    let write = |path: String, content: &[u8]| {
+        fs::create_dir_all(root.join(&path).with_file_name(""))?;
+        fs::write(root.join(path), content)
+    };
+    for name in [
+        "kubeadm",
+        "kubectl",
+        "kube-apiserver",
+        "kube-controller-manager",
+    ] {
+        let path = format!(
+            "dl.k8s.io/release/{}/bin/linux/amd64/{name}",
+            version_of("kubernetes")?
+        );
+        write(
+            format!("{path}.sha256"),
+            sha256(&fs::read(program(name))?).as_bytes(),
+        )?;
+        symlink(program(name), root.join(path))?;
+    }
+
+    let version = version_of("etcd")?;
+    let directory = root.join(format!(
+        "github.com/etcd-io/etcd/releases/download/{version}"
+    ));
+    fs::create_dir_all(&directory)?;
+    let script = r#"mkdir $0; cp "$1" $0; tar -czf $0.tar.gz $0; sha256sum *.gz > SHA256SUMS"#;
+    let mut pack = Command::new("sh");
+    pack.args(["-ec", script, &format!("etcd-{version}-linux-amd64")])
+        .arg(program("etcd"));
+    process::output(pack.current_dir(directory), None).await?;
+
+    let on_github = |owner: &str, project: &str, files: &[(&str, Vec<u8>)]| -> Result<()> {
+        let version = version_of(project)?;
+        let mut assets = Vec::new();
+        for (name, content) in files {
+            write(
+                format!("github.com/{owner}/{project}/releases/download/{version}/{name}"),
+                content,
+            )?;
+            assets.push(json!({"name": name, "digest": format!("sha256:{}", sha256(content))}));
+        }
+        let release = json!({"assets": assets}).to_string();
+        Ok(write(
+            format!("api.github.com/repos/{owner}/{project}/releases/tags/{version}"),
+            release.as_bytes(),
+        )?)
+    };
+    let of_core =
+        |name| internet::file_of_core(environment, name).map(|text| (name, text.into_bytes()));
+    let clusterctl = ("clusterctl-linux-amd64", fs::read(program("clusterctl"))?);
+    on_github(
+        "kubernetes-sigs",
+        "cluster-api",
+        &[
+            clusterctl,
+            of_core("core-components.yaml")?,
+            of_core("metadata.yaml")?,
+        ],
+    )?;
+    on_github(
+        "cert-manager",
+        "cert-manager",
+        &[("cert-manager.yaml", cert_manager()?.into_bytes())],
+    )
+}
+
+fn cert_manager() -> Result<String> {
+    let mut documents =
+        vec![include_str!("cert-manager.yaml").replace("VERSION", &version_of("cert-manager")?)];
+    let source = source_of("cert-manager")?;
+    for kind in [
+        "certificates",
+        "issuers",
+        "certificaterequests",
+        "clusterissuers",
+    ] {
+        documents.push(fs::read_to_string(
+            source.join(format!("deploy/crds/cert-manager.io_{kind}.yaml")),
+        )?);
+    }
+    Ok(documents.join("\n---\n"))
+}
+
+/// Writes a package with an empty disk. By the end of its name, the site runs it as a sandbox.
+fn node_image(dir: &Path) -> Result<PathBuf> {
+    let name = format!("basalt-node-{}-sandbox", version_of("kubernetes")?);
+    let mut footer = [0; 512];
+    footer[..8].copy_from_slice(b"conectix");
+    footer[63] = 2; // A disk of fixed size.
+    let descriptor = fs::read_to_string(paths::workspace().join("infra-dcs/image/template.ovf"))?
+        .replace("@NAME@", &name)
+        .replace("@FILE@", &format!("{name}-vda.vhd"))
+        .replace("@FILE_BYTES@", "512")
+        .replace("@DISK_GIB@", "20");
+    let manifest = format!("SHA256({name}-vda.vhd)= {}\n", sha256(&footer));
+    let mut sums = String::new();
+    for (ending, content) in [
+        ("-vda.vhd", &footer[..]),
+        (".ovf", descriptor.as_bytes()),
+        (".mf", manifest.as_bytes()),
+        (".cdx.json", b"{}"),
+    ] {
+        fs::write(dir.join(format!("{name}{ending}")), content)?;
+        sums += &format!("{}  {name}{ending}\n", sha256(content));
+    }
+    fs::write(dir.join(format!("{name}.sha256")), sums)?;
+    Ok(dir.join(format!("{name}.ovf")))
+}

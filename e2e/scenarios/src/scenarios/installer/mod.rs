@@ -1,0 +1,26 @@
+//! Scenarios of `cargo xtask bundle` and `basalt-install`. They use the site of the environment, but
+//! not its management cluster.
+
+mod bundle;
+pub mod first_cluster;
+pub mod kills;
+mod planted;
+mod terminal;
+mod workstation;
+
+use environment::network::Guests;
+use xtask::needs::Need;
+
+pub use self::workstation::add_share;
+use super::scenario::{Variant, When};
+
+pub const VARIANT: Variant = Variant {
+    guests: Guests::Sandbox,
+    when: When::Soak,
+    needs: &[
+        Need::AddOns,
+        Need::Registry,
+        Need::Release,
+        Need::ManagementImages,
+    ],
+};

@@ -1,0 +1,96 @@
+//! Command line.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use kubectl_basalt::new;
+
+/// Create a Kubernetes cluster that manages itself at an empty Huawei DCS site.
+///
+/// Run `init`, read the two files that it writes, and run `up`. The commands need neither root nor
+/// internet access.
+///
+/// They ask for the passwords that they need, unless `BASALT_SITE_PASSWORD`, `BASALT_PUSH_PASSWORD`
+/// and `BASALT_PULL_PASSWORD` have them.
+#[derive(Parser)]
+#[command(name = "basalt-install", version, disable_help_subcommand = true)]
+#[command(after_help = "The bundle has the manual. Begin with docs/first-cluster.md.")]
+pub struct Arguments {
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Ask for the site and the cluster, and write NAME/site.yaml and NAME/cluster.yaml
+    ///
+    /// Each question is also a flag. Without a terminal, the command lists the missing flags. It
+    /// changes nothing at the site.
+    Init(Box<Init>),
+    /// Check everything, create the cluster, and hand it over to itself
+    ///
+    /// You can interrupt the command at any time. Run it again to continue, also after you have
+    /// corrected one of the files.
+    Up(Target),
+    /// Bring the images and the node image of a later bundle to the site
+    ///
+    /// No cluster changes. Afterwards, `clusterctl upgrade` finds the providers of this bundle.
+    Import(Target),
+    /// Delete a finished or half-finished installation, with its VMs and all their data
+    ///
+    /// The command refuses while the cluster manages others. It keeps the VM template, the images
+    /// in the registry, and your two files.
+    Down {
+        #[command(flatten)]
+        target: Target,
+        /// Do not ask for a confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+#[derive(Args)]
+pub struct Target {
+    /// Folder that `init` has written
+    pub folder: PathBuf,
+}
+
+#[derive(Args)]
+#[command(mut_arg("identity", |flag| flag.hide(true)))]
+pub struct Init {
+    /// URL of the site's VRM API, usually with the port 7443
+    #[arg(long, value_name = "URL")]
+    pub site_url: Option<String>,
+    /// SHA-256 fingerprint that the certificate of the site must have
+    #[arg(long, value_name = "HEX")]
+    pub site_fingerprint: Option<String>,
+    /// User at the site
+    #[arg(long, value_name = "NAME")]
+    pub site_user: Option<String>,
+    /// Type of that user
+    #[arg(long, value_name = "TYPE", default_value = "interconnect", value_parser = ["interconnect", "domain"])]
+    pub site_user_type: String,
+    /// ID of the site, if the URL serves several
+    #[arg(long, value_name = "ID")]
+    pub site_id: Option<String>,
+    /// NFS share for the node image and for boot media
+    #[arg(long, value_name = "HOST:/PATH")]
+    pub share: Option<String>,
+    /// Directory in which this computer has mounted that share
+    #[arg(long, value_name = "DIR")]
+    pub share_directory: Option<String>,
+    /// User who pushes images to the registry [default: no login]
+    #[arg(long, value_name = "NAME")]
+    pub push_user: Option<String>,
+    /// User with whom nodes pull images. The login must not expire [default: no login]
+    #[arg(long, value_name = "NAME")]
+    pub pull_user: Option<String>,
+    /// Compute cluster of the VM template [default: that of the cluster]
+    #[arg(long, value_name = "NAME")]
+    pub template_compute_cluster: Option<String>,
+    /// Datastore of the VM template [default: that of the cluster]
+    #[arg(long, value_name = "NAME")]
+    pub template_datastore: Option<String>,
+    #[command(flatten, next_help_heading = "Cluster")]
+    pub cluster: new::Flags,
+}

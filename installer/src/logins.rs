@@ -1,0 +1,126 @@
+//! Passwords, and the Secrets that hold them.
+
+use std::{
+    env,
+    io::{self, IsTerminal},
+};
+
+use anyhow::{Context, Result, ensure};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+use kube::core::ObjectMeta;
+
+use crate::site_file::{ShareAddress, Site, SiteFile};
+
+/// Makes `clusterctl move` copy an object that has no owner.
+const MOVE_LABEL: &str = "clusterctl.cluster.x-k8s.io/move";
+
+#[derive(Clone)]
+pub struct Login {
+    pub user: String,
+    pub password: String,
+}
+
+/// The logins of a run. Those at the registry are optional.
+pub struct Logins {
+    pub site: Login,
+    pub push: Option<Login>,
+    pub pull: Option<Login>,
+}
+
+impl Logins {
+    /// Asks for the passwords with which the installer itself works.
+    pub fn ask(settings: &SiteFile) -> Result<Self> {
+        let push_user = settings.registry.push_user.as_deref();
+        Ok(Self {
+            site: Login::at_site(&settings.site)?,
+            push: push_user
+                .map(|user| Login::ask(user, "registry", "BASALT_PUSH_PASSWORD"))
+                .transpose()?,
+            pull: None,
+        })
+    }
+
+    /// Adds the login with which nodes pull images.
+    pub fn with_pull_user(self, user: Option<&str>) -> Result<Self> {
+        let ask = |user| match &self.push {
+            Some(push) if push.user == user => Ok(push.clone()),
+            _ => Login::ask(user, "registry", "BASALT_PULL_PASSWORD"),
+        };
+        Ok(Self {
+            pull: user.map(ask).transpose()?,
+            ..self
+        })
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Login> {
+        [&self.site].into_iter().chain(&self.push).chain(&self.pull)
+    }
+}
+
+impl Login {
+    pub fn at_site(site: &Site) -> Result<Self> {
+        Self::ask(&site.user, "site", "BASALT_SITE_PASSWORD")
+    }
+
+    fn ask(user: &str, place: &str, variable: &str) -> Result<Self> {
+        let password = if let Ok(password) = env::var(variable) {
+            password
+        } else {
+            ensure!(
+                io::stdin().is_terminal(),
+                "without a terminal, set {variable} to the password of {user} at the {place}"
+            );
+            rpassword::prompt_password(format!("Password of {user} at the {place}: "))
+                .context("cannot read the password")?
+        };
+        let password = password.trim_end_matches(['\r', '\n']).to_owned();
+        ensure!(!password.is_empty(), "the password of {user} is empty");
+        Ok(Self {
+            user: user.to_owned(),
+            password,
+        })
+    }
+
+    /// Returns the Secret that the DCS provider reads.
+    pub fn site_secret(&self, name: &str, site: &Site, share: Option<&ShareAddress>) -> Secret {
+        secret(
+            name,
+            [
+                ("endpoint", Some(site.url.clone())),
+                ("site", site.id.clone()),
+                ("authUser", Some(self.user.clone())),
+                ("authKey", Some(self.password.clone())),
+                ("userType", site.user_type.clone()),
+                ("caBundle", site.certificate.clone()),
+                ("mediaShare", share.map(ToString::to_string)),
+            ],
+        )
+    }
+
+    /// Returns the Secret for the variable `registry` of the class.
+    pub fn registry_secret(&self, name: &str) -> Secret {
+        secret(
+            name,
+            [(
+                "auth",
+                Some(STANDARD.encode(format!("{}:{}", self.user, self.password))),
+            )],
+        )
+    }
+}
+
+fn secret(name: &str, values: impl IntoIterator<Item = (&'static str, Option<String>)>) -> Secret {
+    let data = values
+        .into_iter()
+        .filter_map(|(key, value)| Some((key.to_owned(), ByteString(value?.into_bytes()))));
+    Secret {
+        metadata: ObjectMeta {
+            name: Some(name.to_owned()),
+            labels: Some([(MOVE_LABEL.to_owned(), String::new())].into()),
+            ..ObjectMeta::default()
+        },
+        data: Some(data.collect()),
+        ..Secret::default()
+    }
+}

@@ -1,0 +1,121 @@
+//! What a later run cannot find out by itself. Each intent is recorded before its effect.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::folder::{self, Folder};
+
+pub const FILE: &str = "state.json";
+const FORMAT: u32 = 1;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct State {
+    pub phase: Phase,
+    pub test_vm: TestVm,
+    /// It is set from the phase `Creating` on.
+    pub origin: Option<Origin>,
+    /// The objects that the last move may have copied.
+    pub moved: BTreeSet<Object>,
+}
+
+/// Which management cluster has the objects.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// There are no objects, so the temporary cluster has nothing to lose.
+    #[default]
+    Preparing,
+    /// The temporary cluster.
+    Creating,
+    /// Either, during the move to the cluster.
+    MovingIn,
+    /// The cluster itself.
+    SelfManaged,
+    /// Either, during the move to the temporary cluster.
+    MovingOut,
+    /// The temporary cluster, which deletes them.
+    Deleting,
+}
+
+/// The VM that tries the site, with the arguments of the adapter.
+#[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TestVm {
+    #[default]
+    Untried,
+    MayExist(Vec<String>),
+    Passed(Vec<String>),
+}
+
+/// What an installation was begun with.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// Namespace and name of the Cluster.
+    pub cluster: String,
+    pub share: String,
+    /// Each with its version.
+    pub providers: Vec<String>,
+}
+
+/// An object that is moved.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Object {
+    pub api_version: String,
+    pub kind: String,
+    pub namespace: Option<String>,
+    pub name: String,
+}
+
+impl State {
+    pub fn load(folder: &Folder) -> Result<Self> {
+        let path = folder.private.join(FILE);
+        let Some(text) = folder::read_optional(&path)? else {
+            let has_keys = folder.temporary().exists() || folder.kubeconfig().exists();
+            ensure!(
+                !has_keys,
+                "{} is missing; restore it from a copy of the folder",
+                path.display()
+            );
+            let state = Self::default();
+            state.save(folder)?;
+            return Ok(state);
+        };
+        Self::parse(&text).with_context(|| format!("cannot read {}", path.display()))
+    }
+
+    fn parse(text: &str) -> Result<Self> {
+        let stored: Value = serde_json::from_str(text)?;
+        ensure!(
+            stored["format"] == FORMAT,
+            "it has the format {}; use a later bundle",
+            stored["format"]
+        );
+        Ok(serde_json::from_value(stored)?)
+    }
+
+    pub fn save(&self, folder: &Folder) -> Result<()> {
+        let mut stored = serde_json::to_value(self)?;
+        stored["format"] = FORMAT.into();
+        folder::replace(&folder.private.join(FILE), format!("{stored:#}\n"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_format_1_and_refuses_a_later_one() {
+        let stored = r#"{
+            "format": 1, "phase": "MovingIn", "testVm": {"Passed": ["--create"]},
+            "origin": {"cluster": "default/prod", "share": "nas:/a", "providers": ["dcs v0.3.0"]},
+            "moved": [{"apiVersion": "v1", "kind": "Secret", "namespace": "default", "name": "a"}]
+        }"#;
+        assert!(State::parse(stored).unwrap().phase == Phase::MovingIn);
+        let error = State::parse(r#"{"format": 2}"#).err().unwrap();
+        assert!(error.to_string().contains("later bundle"));
+    }
+}

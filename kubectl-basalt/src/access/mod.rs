@@ -1,0 +1,8 @@
+//! Access to the management cluster, the adapter's Pod and the terminal, for the plugin and the
+//! installer.
+
+pub mod adapter;
+pub mod client;
+pub mod read;
+pub mod sites;
+pub mod terminal;

@@ -1,0 +1,129 @@
+//! The container images of a bundle. The plugin finds and saves them.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::{PermissionsExt, symlink},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result, bail};
+use serde_json::{Value, json};
+use xtask::{
+    command,
+    progress::Stage,
+    providers::{DEFAULT_REGISTRY, PLUGIN},
+    repository::CLASS_FILE,
+};
+
+/// What the images are for, besides the manifests in the bundle.
+pub struct Request<'a> {
+    pub release: &'a Path,
+    pub kubernetes: &'a str,
+    pub kubeadm: &'a Path,
+    pub further: &'a [String],
+}
+
+/// A saved image.
+pub struct Image {
+    /// Its path and tag in a registry.
+    pub name: String,
+    pub directory: PathBuf,
+}
+
+/// Writes the directory `images` of a bundle that has the plugin and the manifests.
+pub fn save(request: &Request<'_>, root: &Path, work: &Path, stage: &Stage) -> Result<Vec<Image>> {
+    let containers: Vec<_> = request
+        .further
+        .iter()
+        .map(|image| json!({"image": image}))
+        .collect();
+    let wanted = json!({"items": [
+        {"kind": "KubeadmControlPlane", "spec": {"version": request.kubernetes}},
+        {"kind": "Pod", "spec": {"containers": containers}},
+    ]});
+    fs::write(work.join("wanted.json"), wanted.to_string())?;
+    // With this link, the bundle looks like a release.
+    let directory = root.join("images");
+    symlink(request.release.join("images"), &directory)?;
+    let archive = work.join("images.tar");
+    let mut plugin = Command::new(root.join("bin").join(PLUGIN));
+    plugin.current_dir(root).args([
+        "images",
+        "save",
+        "--release=.",
+        "--registry",
+        DEFAULT_REGISTRY,
+    ]);
+    plugin
+        .arg("--kubeadm")
+        .arg(request.kubeadm)
+        .arg("--archive")
+        .arg(&archive);
+    command::run(plugin.arg(CLASS_FILE).arg(work.join("wanted.json")), stage)?;
+    fs::remove_file(&directory)?;
+    tar::Archive::new(fs::File::open(&archive)?).unpack(&directory)?;
+    fs::remove_file(archive)?;
+
+    let index = read(&directory.join("images.json"))?;
+    let listed = index["images"].as_array().into_iter().flatten().enumerate();
+    let images: Vec<_> = listed
+        .map(|(number, image)| Image {
+            name: image["target"]
+                .as_str()
+                .unwrap_or_default()
+                .replace(&format!("{DEFAULT_REGISTRY}/"), ""),
+            directory: directory.join(number.to_string()),
+        })
+        .collect();
+    Ok(images)
+}
+
+impl Image {
+    /// Returns the last element of the path.
+    pub fn short_name(&self) -> &str {
+        let path = self.name.split([':', '@']).next().unwrap_or_default();
+        path.rsplit('/').next().unwrap_or_default()
+    }
+
+    /// Copies a program for x86-64 out of the last layer that has it.
+    pub fn extract(&self, path: &str, target: &Path) -> Result<()> {
+        let file = |descriptor: &Value| {
+            self.directory.join(
+                descriptor["digest"]
+                    .as_str()
+                    .unwrap_or_default()
+                    .trim_start_matches("sha256:"),
+            )
+        };
+        let mut manifest = read(&self.directory.join("manifest.json"))?;
+        if let Some(platforms) = manifest["manifests"].as_array() {
+            let native = platforms
+                .iter()
+                .find(|found| found["platform"]["architecture"] == "amd64");
+            manifest = read(
+                &file(native.with_context(|| format!("{} lacks amd64", self.name))?)
+                    .with_extension("manifest.json"),
+            )?;
+        }
+        for layer in manifest["layers"].as_array().into_iter().flatten().rev() {
+            let mut tar = Command::new("tar");
+            tar.args(["--extract", "--to-stdout", "--file"])
+                .arg(file(layer))
+                .arg(path);
+            if tar
+                .stdout(fs::File::create(target)?)
+                .output()?
+                .status
+                .success()
+            {
+                return Ok(fs::set_permissions(target, Permissions::from_mode(0o755))?);
+            }
+        }
+        bail!("{} has no program /{path}", self.name)
+    }
+}
+
+fn read(file: &Path) -> Result<Value> {
+    Ok(serde_json::from_slice(&fs::read(file)?)?)
+}

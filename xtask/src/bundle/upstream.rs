@@ -1,0 +1,149 @@
+//! Downloads the files of other projects, and verifies them with the checksums that they publish.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+use xtask::{command, progress::Progress};
+
+use crate::shipped::downloads::Downloads;
+
+pub struct Upstream<'a> {
+    /// Each download has a directory below it, which also has its checksum file.
+    pub cache: PathBuf,
+    pub mirror: Option<&'a str>,
+    pub progress: &'a Progress,
+}
+
+impl Upstream<'_> {
+    /// Returns a program of Kubernetes.
+    pub fn kubernetes(&self, version: &str, name: &str) -> Result<PathBuf> {
+        let base = format!("dl.k8s.io/release/{version}/bin/linux/amd64");
+        let program = self.file(&base, name, || self.text(&format!("{base}/{name}.sha256")))?;
+        fs::set_permissions(&program, Permissions::from_mode(0o755))?;
+        Ok(program)
+    }
+
+    /// Returns a file of a release on GitHub. If the project publishes no file with checksums, the
+    /// digest that GitHub has computed at the upload counts.
+    pub fn github(
+        &self,
+        project: &str,
+        version: &str,
+        name: &str,
+        checksums: Option<&str>,
+    ) -> Result<PathBuf> {
+        let base = format!("github.com/{project}/releases/download/{version}");
+        self.file(&base, name, || {
+            if let Some(checksums) = checksums {
+                return self.text(&format!("{base}/{checksums}"));
+            }
+            let release: Value = self
+                .text(&format!(
+                    "api.github.com/repos/{project}/releases/tags/{version}"
+                ))?
+                .parse()?;
+            let asset = release["assets"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .find(|asset| asset["name"] == name);
+            let digest = asset.and_then(|asset| asset["digest"].as_str()?.strip_prefix("sha256:"));
+            digest
+                .map(str::to_owned)
+                .with_context(|| format!("GitHub lists no digest of {name} in {project} {version}"))
+        })
+    }
+
+    /// Downloads a file, unless the cache has it unchanged.
+    fn file(
+        &self,
+        base: &str,
+        name: &str,
+        checksums: impl FnOnce() -> Result<String>,
+    ) -> Result<PathBuf> {
+        let directory = self.cache.join(base).join(name);
+        fs::create_dir_all(&directory)?;
+        let verified = || Downloads::open(&directory)?.verified(name);
+        if let Ok(file) = verified() {
+            return Ok(file);
+        }
+        let stage = self.progress.stage(format!("download {name}"));
+        let file = directory.join(name);
+        fs::write(checksum_file(&file), checksums()?)?;
+        self.curl(&format!("{base}/{name}"), &file)?;
+        verified()?;
+        stage.done("verified");
+        Ok(file)
+    }
+
+    fn text(&self, address: &str) -> Result<String> {
+        self.curl(address, Path::new("-"))
+    }
+
+    fn curl(&self, address: &str, output: &Path) -> Result<String> {
+        let prefix = self
+            .mirror
+            .map_or("https:/", |mirror| mirror.trim_end_matches('/'));
+        let mut curl = Command::new("curl");
+        curl.args([
+            "--fail",
+            "--location",
+            "--silent",
+            "--show-error",
+            "--retry",
+            "3",
+        ]);
+        curl.args(["--connect-timeout", "30", "--speed-time", "60", "--output"])
+            .arg(output);
+        command::output(curl.arg(format!("{prefix}/{address}")))
+            .context("check the internet access, or set --download-from")
+    }
+}
+
+/// Returns the file with the checksum of a download.
+pub fn checksum_file(download: &Path) -> PathBuf {
+    format!("{}.sha256", download.display()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shipped::sha256;
+
+    #[test]
+    fn refuses_a_changed_file_and_keeps_a_verified_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let served = directory
+            .path()
+            .join("dl.k8s.io/release/v1.36.8/bin/linux/amd64/kubectl");
+        fs::create_dir_all(served.parent().unwrap()).unwrap();
+        fs::write(&served, "right").unwrap();
+        fs::write(checksum_file(&served), sha256(&served).unwrap()).unwrap();
+        let mirror = format!("file://{}/", directory.path().display());
+        let upstream = Upstream {
+            cache: directory.path().join("cache"),
+            mirror: Some(&mirror),
+            progress: &Progress::default(),
+        };
+        let download = |content: &str| {
+            fs::write(&served, content).unwrap();
+            upstream
+                .kubernetes("v1.36.8", "kubectl")
+                .map(|file| fs::read_to_string(file).unwrap())
+        };
+        assert!(
+            download("wrong")
+                .unwrap_err()
+                .to_string()
+                .contains("has the checksum")
+        );
+        assert_eq!(download("right").unwrap(), "right");
+        assert_eq!(download("wrong").unwrap(), "right");
+    }
+}
