@@ -130,7 +130,7 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
         !stores.is_empty(),
         "the store has no clusters; check the folder or the prefix"
     );
-    let Some(to) = options.to.as_ref().filter(|_| !options.clusters.is_empty()) else {
+    let (Some(to), [_, ..]) = (&options.to, options.clusters.as_slice()) else {
         println!("{}", listed(stores.iter()).await?);
         ensure!(
             options.to.is_none(),
@@ -171,7 +171,9 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
             contents.objects.len(),
             contents.time
         );
-        if let Some(prerequisite) = prerequisite(&contents).filter(|_| !options.rehearsal) {
+        if !options.rehearsal
+            && let Some(prerequisite) = prerequisite(&contents)
+        {
             println!("  {prerequisite}");
         }
         compare(&contents, options).await?;

@@ -147,9 +147,9 @@ fn resolved(document: Value, format: Format) -> KubeadmConfigSpec {
         .iter_mut()
         .flat_map(|setup| &mut setup.partitions)
     {
-        partition.layout = partition
-            .layout
-            .filter(|_| partition.disk_layout.is_empty());
+        if !partition.disk_layout.is_empty() {
+            partition.layout = None;
+        }
     }
     let init = spec
         .init_configuration

@@ -174,13 +174,15 @@ fn admit_deletion(
     request: &Request,
     clusters: &Informer<Cluster>,
 ) -> Result<Vec<String>, Vec<FieldError>> {
+    if request.has_annotation(DELETE_FOR_MOVE) {
+        return Ok(Vec::new());
+    }
     let metadata = &request.old["metadata"];
     let [namespace, name] = [&metadata["namespace"], &metadata["labels"][CLUSTER_NAME]]
         .map(|field| field.as_str().unwrap_or_default());
     let cluster = clusters
         .get(&ObjectKey::new(namespace, name))
         .filter(|cluster| !cluster.is_deleting());
-    let cluster = cluster.filter(|_| !request.has_annotation(DELETE_FOR_MOVE));
     match cluster {
         Some(_) if request.is_foreground => Err(deletion::refusal(format!(
             "cannot be deleted in the foreground while Cluster {name} uses it; delete the \

@@ -287,25 +287,27 @@ impl Explainer<'_> {
     /// Reports a failed connection and health checks at their limit, for a cluster in which no
     /// cause was found.
     fn symptoms(&self, view: &ClusterView<'_>) -> Vec<Finding> {
-        let probe =
-            condition(view.object, REMOTE_CONNECTION_PROBE).filter(|_| view.is_initialized());
-        let probe = probe.into_iter().map(|probe| (view.object, probe));
+        let mut signs = Vec::new();
+        if view.is_initialized()
+            && let Some(probe) = condition(view.object, REMOTE_CONNECTION_PROBE)
+        {
+            signs.push((view.object, probe));
+        }
         // Core also counts Machines that are starting, so a new cluster exceeds the limit
         // without any failure.
         let has_failed = |machine: &MachineView<'_>| {
             condition(machine.object, "HealthCheckSucceeded")
                 .is_some_and(|check| check.status == "False")
         };
-        let checks = view
-            .health_checks
-            .iter()
-            .filter(|_| view.machines().any(has_failed));
-        let allowed =
-            checks.filter_map(|check| Some((*check, condition(check, "RemediationAllowed")?)));
-        let remaining = probe
-            .chain(allowed)
-            .filter(|(_, condition)| condition.status == "False");
-        remaining
+        if view.machines().any(has_failed) {
+            let checks = view.health_checks.iter();
+            signs.extend(
+                checks.filter_map(|check| Some((*check, condition(check, "RemediationAllowed")?))),
+            );
+        }
+        signs
+            .into_iter()
+            .filter(|(_, condition)| condition.status == "False")
             .map(|(object, condition)| self.finding(object, &condition, last_change(object)))
             .collect()
     }
@@ -331,7 +333,7 @@ impl Explainer<'_> {
     fn machine(&self, machine: &MachineView<'_>) -> Option<Finding> {
         let is_deleting = deleted(machine.object).is_some();
         let objects = [
-            machine.config.filter(|_| !is_deleting),
+            if is_deleting { None } else { machine.config },
             machine.infrastructure,
             Some(machine.object),
         ];

@@ -198,9 +198,9 @@ fn wanted(
     let status = before
         .and_then(|rotation| rotation.status.clone())
         .unwrap_or_default();
-    let running = before.filter(|_| status.step.is_some_and(|step| step != Step::Done));
-    let (mut spec, first) = match running {
-        Some(running) => {
+    let is_running = status.step.is_some_and(|step| step != Step::Done);
+    let (mut spec, first) = match before {
+        Some(running) if is_running => {
             let spec = &running.spec;
             let stage = status.stage.unwrap_or(Stage::Trust);
             ensure!(
@@ -208,13 +208,16 @@ fn wanted(
                 "a rotation of other credentials runs; omit --credentials to continue it, or \
                      use --abort"
             );
-            let next = stage.next().filter(|_| status.step == Some(Step::Wait));
-            (spec.clone(), next.unwrap_or(stage))
+            let first = match stage.next() {
+                Some(next) if status.step == Some(Step::Wait) => next,
+                _ => stage,
+            };
+            (spec.clone(), first)
         }
-        None if options.credentials.is_empty() => {
+        _ if options.credentials.is_empty() => {
             bail!("no rotation runs; start one with --credentials")
         }
-        None => {
+        _ => {
             let requested = before.map(|rotation| rotation.spec.serial);
             let serial = status.serial.max(requested).unwrap_or(0) + 1;
             let spec = CredentialRotationSpec {

@@ -81,8 +81,9 @@ impl Catalog {
             return Ok(None);
         };
         let contents = usable(store.read_contents(time).await)?;
-        snapshot.defect = match contents.filter(|_| sizes.database as i64 == snapshot.size) {
+        snapshot.defect = match contents {
             None => Some(Defect::FileUnusable),
+            Some(_) if sizes.database as i64 != snapshot.size => Some(Defect::FileUnusable),
             Some(contents) if Objects(&contents.objects).lacks_certificate() => {
                 Some(Defect::SecretMissing)
             }

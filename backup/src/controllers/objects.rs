@@ -132,7 +132,10 @@ impl Watch {
                     metadata.owner_references.clone(),
                 )
             };
-            let Some(object) = new.or(old).filter(|_| old.map(state) != new.map(state)) else {
+            if old.map(state) == new.map(state) {
+                return Vec::new();
+            }
+            let Some(object) = new.or(old) else {
                 return Vec::new();
             };
             let mut collections = collections.lock();

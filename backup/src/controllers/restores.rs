@@ -60,8 +60,10 @@ pub fn register(manager: &mut Manager, context: &Arc<Context>) {
         .controller("etcdrestore", &context.restores, reconciler, WORKERS)
         .watches(&context.machines, move |old, new| {
             let id = |machine: &Machine| (machine.spec.provider_id.clone(), machine.is_deleting());
-            let changed = new.or(old).filter(|_| old.map(id) != new.map(id));
-            changed
+            if old.map(id) == new.map(id) {
+                return Vec::new();
+            }
+            new.or(old)
                 .map(|machine| keys_of(&restores, &cluster_of(machine, &machine.spec.cluster_name)))
                 .unwrap_or_default()
         });

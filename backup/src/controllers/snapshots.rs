@@ -61,8 +61,10 @@ pub fn register(manager: &mut Manager, context: &Arc<Context>) {
                     cluster.is_control_plane_initialized(),
                 )
             };
-            let changed = new.or(old).filter(|_| old.map(state) != new.map(state));
-            changed
+            if old.map(state) == new.map(state) {
+                return Vec::new();
+            }
+            new.or(old)
                 .map(|cluster| keys_of(&of_cluster, &ObjectKey::of(cluster).to_string()))
                 .unwrap_or_default()
         })
@@ -76,8 +78,10 @@ pub fn register(manager: &mut Manager, context: &Arc<Context>) {
                     verified,
                 )
             };
-            let changed = new.or(old).filter(|_| old.map(state) != new.map(state));
-            changed
+            if old.map(state) == new.map(state) {
+                return Vec::new();
+            }
+            new.or(old)
                 .map(|restore| {
                     keys_of(
                         &of_restore,

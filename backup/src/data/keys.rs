@@ -58,7 +58,10 @@ impl Keys {
         let Some(encrypted) = Encrypted::parse(path, value) else {
             return SecretsCheck::Readable;
         };
-        let Some(current) = self.current.as_ref().filter(|_| encrypted.is_supported()) else {
+        if !encrypted.is_supported() {
+            return SecretsCheck::NotChecked;
+        }
+        let Some(current) = &self.current else {
             return SecretsCheck::NotChecked;
         };
         let has_key = current

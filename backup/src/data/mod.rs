@@ -270,8 +270,8 @@ impl Work<'_> {
         };
         let mut keep_worst = |path: &[u8], value: &[u8]| {
             let result = keys.check(path, value);
-            if let Some(encrypted) =
-                Encrypted::parse(path, value).filter(|_| result > verified.secrets)
+            if result > verified.secrets
+                && let Some(encrypted) = Encrypted::parse(path, value)
             {
                 verified.secrets = result;
                 verified.key = format!("{} {}", encrypted.provider, encrypted.key);

@@ -129,7 +129,9 @@ impl<'a> Objects<'a> {
                 _ => return None,
             });
         }
-        contents.extend(secret.filter(|_| has_secret));
+        if has_secret {
+            contents.extend(secret);
+        }
         contents
             .iter()
             .map(|content| Configuration::parse(content))

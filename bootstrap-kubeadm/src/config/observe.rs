@@ -185,10 +185,10 @@ impl Facts {
 
     /// Returns the protocol of the restore whose data the machine waits for.
     pub fn restore(&self) -> Option<&String> {
-        self.config
-            .annotations()
-            .get(kubeadm::restore::ANNOTATION)
-            .filter(|_| self.owner.is_control_plane)
+        if !self.owner.is_control_plane {
+            return None;
+        }
+        self.config.annotations().get(kubeadm::restore::ANNOTATION)
     }
 
     /// Returns the `clusterConfiguration`, or an empty one.

@@ -60,14 +60,14 @@ impl Report {
         let known = [DATA_SECRET_AVAILABLE, CERTIFICATES_AVAILABLE]
             .iter()
             .filter_map(|type_| conditions::get(facts.config.conditions(), type_));
-        let status = facts
-            .config
-            .status
-            .as_ref()
-            .filter(|_| facts.config.is_data_secret_created());
-        let secret = status
-            .map(|status| status.data_secret_name.clone())
-            .filter(|name| !name.is_empty());
+        let secret = if facts.config.is_data_secret_created()
+            && let Some(status) = &facts.config.status
+            && !status.data_secret_name.is_empty()
+        {
+            Some(status.data_secret_name.clone())
+        } else {
+            None
+        };
         let deprecated = facts
             .config
             .status

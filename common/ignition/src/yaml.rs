@@ -177,10 +177,10 @@ pub fn quoted(text: &str) -> String {
 fn escape(result: &mut String, text: &str, templates: &[(&str, &str)]) {
     if let [(open, close), others @ ..] = templates {
         for part in text.split_inclusive(close) {
-            let start = part
-                .find(open)
-                .filter(|_| part.ends_with(close))
-                .unwrap_or(part.len());
+            let start = match part.find(open) {
+                Some(start) if part.ends_with(close) => start,
+                _ => part.len(),
+            };
             let (before, template) = part.split_at(start);
             escape(result, before, others);
             result.push_str(template);

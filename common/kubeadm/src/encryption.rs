@@ -87,9 +87,10 @@ impl Configuration {
     /// Returns the key with which an API server writes all values that it encrypts, if there is
     /// one.
     pub fn only_writing_key(&self) -> Option<Key<'_>> {
-        self.writing_keys()
-            .next()
-            .filter(|_| items(&self.0["resources"]).len() == 1)
+        if items(&self.0["resources"]).len() != 1 {
+            return None;
+        }
+        self.writing_keys().next()
     }
 
     /// Decrypts a value with any key.

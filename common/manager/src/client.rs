@@ -295,11 +295,12 @@ async fn with_complete_status(
     if !code.is_client_error() && !code.is_server_error() {
         return Ok(response.map(Either::Left));
     }
-    let overloaded = matches!(
-        code,
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
-    );
-    let wait = retry_after_header(response.headers()).filter(|_| overloaded);
+    let wait = match code {
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+            retry_after_header(response.headers())
+        }
+        _ => None,
+    };
     let (mut parts, body) = response.into_parts();
     let text = body.collect().await?.to_bytes();
     let document: Value = serde_json::from_slice(&text).unwrap_or_default();

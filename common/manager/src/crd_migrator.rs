@@ -125,9 +125,10 @@ impl CrdMigrator {
         );
         let crd = crds.get(name).await?;
         let generation = crd.metadata.generation.unwrap_or_default();
-        let Some(migration) =
-            Migration::new(&crd, self.phases).filter(|_| migrated != Some(generation))
-        else {
+        if migrated == Some(generation) {
+            return Ok(generation);
+        }
+        let Some(migration) = Migration::new(&crd, self.phases) else {
             return Ok(generation);
         };
         let version = &migration.resource.version;

@@ -153,7 +153,10 @@ impl DiagnosticsAuth {
             .create(&PostParams::default(), &review)
             .await?;
         let status = answer.status.unwrap_or_default();
-        Ok(status.user.filter(|_| status.authenticated == Some(true)))
+        if status.authenticated != Some(true) {
+            return Ok(None);
+        }
+        Ok(status.user)
     }
 }
 

@@ -105,15 +105,18 @@ impl PodIdentity {
                 .host()
                 .is_some_and(|host| host.trim_matches(['[', ']']) == own)
         });
-        let uid = std::env::var("POD_UID").ok().filter(|_| is_own);
+        let in_cluster = match std::env::var("POD_UID") {
+            Ok(pod_uid) if is_own => Some(InCluster {
+                pod_uid,
+                server: server.clone(),
+            }),
+            _ => None,
+        };
         let name = std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME"));
         Self {
             name: name.unwrap_or_else(|_| process.to_owned()),
             namespace: std::env::var("POD_NAMESPACE").unwrap_or_else(|_| "default".to_owned()),
-            in_cluster: uid.map(|pod_uid| InCluster {
-                pod_uid,
-                server: server.clone(),
-            }),
+            in_cluster,
         }
     }
 }

@@ -435,10 +435,10 @@ impl ClusterEntry {
         } else {
             MAX_BACKOFF
         };
-        let before = self
-            .backoff
-            .filter(|_| now.saturating_sub(since) < BACKOFF_RESET);
-        let backoff = before.map_or(MIN_BACKOFF, |before| (before * 2).min(limit));
+        let backoff = match self.backoff {
+            Some(before) if now.saturating_sub(since) < BACKOFF_RESET => (before * 2).min(limit),
+            _ => MIN_BACKOFF,
+        };
         self.backoff = Some(backoff);
         self.state = State::Down {
             until: now + backoff,

@@ -30,10 +30,12 @@ fn select(
         _ => None,
     };
     let (_, no_proxy) = first_set(["NO_PROXY", "no_proxy"]).unwrap_or_default();
-    setting
-        .filter(|_| !exceptions::is_direct(&server, &no_proxy))
-        .map(|(name, value)| Proxy::parse(name, &value))
-        .transpose()
+    match setting {
+        Some((name, value)) if !exceptions::is_direct(&server, &no_proxy) => {
+            Proxy::parse(name, &value).map(Some)
+        }
+        _ => Ok(None),
+    }
 }
 
 #[cfg(test)]

@@ -7,12 +7,16 @@ use url::{Host, Url};
 
 /// Returns whether a server is on loopback, or in a list with the syntax of `NO_PROXY`.
 pub(crate) fn is_direct(server: &Url, no_proxy: &str) -> bool {
-    ["localhost", "127.0.0.0/8", "::1"]
-        .into_iter()
-        // Unlike an entry of the list, `localhost` does not stand for the names below it.
-        .filter(|_| server.domain().is_none_or(|name| name == "localhost"))
-        .chain(no_proxy.split(',').map(str::trim))
-        .any(|entry| entry == "*" || covers(entry, server))
+    // Unlike an entry of the list, `localhost` does not stand for the names below it.
+    let is_loopback = server.domain().is_none_or(|name| name == "localhost")
+        && ["localhost", "127.0.0.0/8", "::1"]
+            .into_iter()
+            .any(|entry| covers(entry, server));
+    is_loopback
+        || no_proxy
+            .split(',')
+            .map(str::trim)
+            .any(|entry| entry == "*" || covers(entry, server))
 }
 
 fn covers(entry: &str, server: &Url) -> bool {

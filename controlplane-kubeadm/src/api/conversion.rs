@@ -55,8 +55,8 @@ pub fn convert(object: Value, desired: &str, served: Option<&str>) -> Result<Val
         },
         |object| {
             // The field is required in v1beta1.
-            if let Some(template) =
-                at_mut(object, &["spec", "template"]).filter(|_| place.len() > 1)
+            if place.len() > 1
+                && let Some(template) = at_mut(object, &["spec", "template"])
             {
                 template.entry("spec").or_insert_with(|| json!({}));
             }

@@ -336,12 +336,10 @@ impl Reconciler for ControlPlaneReconciler {
         // Core Cluster API adds the owner reference, which triggers another reconcile. It does not
         // if the Cluster was deleted without its dependents, but waits for the control plane all
         // the same.
-        let name = owner.or_else(|| {
-            control_plane
-                .labels()
-                .get(CLUSTER_NAME)
-                .filter(|_| deleting)
-        });
+        let name = match owner {
+            None if deleting => control_plane.labels().get(CLUSTER_NAME),
+            owner => owner,
+        };
         let Some(cluster_key) = name.map(|name| key.with_name(name)) else {
             return Ok(Outcome::AwaitChange);
         };

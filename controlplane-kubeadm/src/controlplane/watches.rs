@@ -147,11 +147,12 @@ fn by_cluster(machine: &Machine) -> Vec<String> {
 /// Returns the value of a KubeadmConfig in the index [`BY_CLUSTER`], if it was created for a
 /// control plane Machine.
 fn of_control_plane(config: &KubeadmConfig) -> Vec<String> {
-    let cluster = config
+    if !config.labels().contains_key(CONTROL_PLANE) {
+        return Vec::new();
+    }
+    config
         .labels()
         .get(CLUSTER_NAME)
-        .filter(|_| config.labels().contains_key(CONTROL_PLANE));
-    cluster
         .map(|cluster| ObjectKey::of(config).with_name(cluster).to_string())
         .into_iter()
         .collect()
@@ -174,10 +175,10 @@ fn map_cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
             || old.metadata.annotations != new.metadata.annotations
             || old.metadata.deletion_timestamp != new.metadata.deletion_timestamp
     });
-    control_plane_of_cluster(new)
-        .filter(|_| matters)
-        .into_iter()
-        .collect()
+    if !matters {
+        return Vec::new();
+    }
+    control_plane_of_cluster(new).into_iter().collect()
 }
 
 fn control_plane_of_machine(caches: &Caches, machine: &Machine) -> Option<ObjectKey> {

@@ -238,12 +238,15 @@ impl State {
                 new: pair(credential, "generated")?,
             })
         };
-        let keys = record
-            .credentials
-            .iter()
-            .filter(|_| record.step != Step::Done)
-            .map(both)
-            .collect::<Result<_, &str>>()?;
+        let keys = if record.step == Step::Done {
+            Vec::new()
+        } else {
+            record
+                .credentials
+                .iter()
+                .map(both)
+                .collect::<Result<_, &str>>()?
+        };
         Ok(Self { record, keys })
     }
 
@@ -254,13 +257,15 @@ impl State {
             ENTRY.to_owned(),
             serde_json::to_string(&self.record).unwrap_or_default(),
         )];
-        for both in self.keys.iter().filter(|_| self.record.step != Step::Done) {
-            for (generation, pair) in [("original", &both.old), ("generated", &both.new)] {
-                data.extend(
-                    entries(both.credential, generation)
-                        .into_iter()
-                        .zip([pair.certificate.clone(), pair.key.to_string()]),
-                );
+        if self.record.step != Step::Done {
+            for both in &self.keys {
+                for (generation, pair) in [("original", &both.old), ("generated", &both.new)] {
+                    data.extend(
+                        entries(both.credential, generation)
+                            .into_iter()
+                            .zip([pair.certificate.clone(), pair.key.to_string()]),
+                    );
+                }
             }
         }
         secret.data = Some(

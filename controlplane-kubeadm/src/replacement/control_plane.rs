@@ -71,9 +71,10 @@ pub enum VmState {
 
 fn pool_of(spec: &Value) -> Option<&str> {
     let reference = &spec["ipHostPoolRef"];
-    reference["name"]
-        .as_str()
-        .filter(|_| ["", POOL].contains(&reference["kind"].as_str().unwrap_or_default()))
+    match reference["kind"].as_str() {
+        None | Some("" | POOL) => reference["name"].as_str(),
+        Some(_) => None,
+    }
 }
 
 impl Vm {
@@ -96,9 +97,11 @@ impl Vm {
             .unwrap_or_default();
         Self {
             state: state.unwrap_or_default(),
-            frees: pool_of(&object.data["spec"])
-                .filter(|_| !is_retained)
-                .map(str::to_owned),
+            frees: if is_retained {
+                None
+            } else {
+                pool_of(&object.data["spec"]).map(str::to_owned)
+            },
             keys: serde_json::from_value(record["media"]["encryption"]["keys"].clone())
                 .unwrap_or_default(),
         }
@@ -131,13 +134,11 @@ impl Prerequisites {
             .iter()
             .find(|file| file["path"] == encryption::PATH);
         let file = match file {
+            Some(file) if file["encoding"].is_null() && file["contentFormat"].is_null() => {
+                Some(file["content"].as_str()?.as_bytes())
+            }
             // The content of any other file is not known here.
-            Some(file) => Some(
-                file["content"]
-                    .as_str()
-                    .filter(|_| file["encoding"].is_null() && file["contentFormat"].is_null())?
-                    .as_bytes(),
-            ),
+            Some(_) => return None,
             None if config["ignition"].to_string().contains(encryption::PATH) => return None,
             None => None,
         };

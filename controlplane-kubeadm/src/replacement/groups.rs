@@ -121,9 +121,8 @@ impl Replacer {
                 causes.push(cause);
             }
             let reference = &spec["bootstrap"]["configRef"];
-            if let Some(name) = reference["name"]
-                .as_str()
-                .filter(|_| reference["kind"] == CONFIG_TEMPLATE)
+            if reference["kind"] == CONFIG_TEMPLATE
+                && let Some(name) = reference["name"].as_str()
             {
                 group.config = self
                     .writer

@@ -52,10 +52,9 @@ pub fn cause(machines: &[&Machine], since: Timestamp, now: Timestamp) -> Option<
             vm.reason == POOL_EXHAUSTED && now.duration_since(vm.last_transition_time.0) >= REACTION
         })
     };
-    if let Some(machine) = machines
-        .iter()
-        .find(lacks_address)
-        .filter(|_| deleting.is_none() && waited >= REACTION)
+    if deleting.is_none()
+        && waited >= REACTION
+        && let Some(machine) = machines.iter().find(lacks_address)
     {
         return Some(format!(
             "Machine {} has no free address: add entries to its pool, or scale down",

@@ -197,25 +197,21 @@ fn managing_tool(secret: &Secret) -> Option<&str> {
         Some("ifnotpresent" | "ignore")
     ) || mark("kustomize.toolkit.fluxcd.io/reconcile").as_deref()
         == Some("disabled");
-    let tools = [
-        (
-            "Flux",
-            mark("kustomize.toolkit.fluxcd.io/name").filter(|_| !is_left_by_flux),
-        ),
-        ("Helm", mark("meta.helm.sh/release-name")),
-        (
-            "Argo CD",
-            mark("argocd.argoproj.io/tracking-id").or(mark("argocd.argoproj.io/instance")),
-        ),
-    ];
-    let mut owners = secret
+    let has_mark = |name| mark(name).is_some();
+    if has_mark("kustomize.toolkit.fluxcd.io/name") && !is_left_by_flux {
+        return Some("Flux");
+    }
+    if has_mark("meta.helm.sh/release-name") {
+        return Some("Helm");
+    }
+    if has_mark("argocd.argoproj.io/tracking-id") || has_mark("argocd.argoproj.io/instance") {
+        return Some("Argo CD");
+    }
+    secret
         .owner_references()
         .iter()
-        .map(|owner| owner.kind.as_str());
-    let marked = tools
-        .into_iter()
-        .find_map(|(tool, mark)| mark.map(|_| tool));
-    marked.or_else(|| owners.find(|kind| ["ExternalSecret", "SealedSecret"].contains(kind)))
+        .map(|owner| owner.kind.as_str())
+        .find(|kind| ["ExternalSecret", "SealedSecret"].contains(kind))
 }
 
 /// Checks the Secret of a credential, and returns its value.

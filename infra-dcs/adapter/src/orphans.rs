@@ -201,13 +201,14 @@ impl Objects {
     /// `IPAddressClaim`s is optional.
     pub fn from_documents(documents: &[Value]) -> Result<Self, String> {
         let namespace = &find(documents, "Namespace")?["metadata"];
-        let management_cluster = namespace["labels"][dcs_proto::MANAGEMENT_ID_LABEL]
+        let id = namespace["labels"][dcs_proto::MANAGEMENT_ID_LABEL]
             .as_str()
             .filter(|id| !id.is_empty())
-            .or(namespace["uid"].as_str())
-            .filter(|_| namespace["name"] == "kube-system");
-        let management_cluster =
-            management_cluster.ok_or("the input has another namespace than kube-system")?;
+            .or(namespace["uid"].as_str());
+        let management_cluster = match id {
+            Some(id) if namespace["name"] == "kube-system" => id,
+            _ => return Err("the input has another namespace than kube-system".to_owned()),
+        };
         let mut objects = Self {
             management_cluster: management_cluster.to_owned(),
             ..Self::default()

@@ -438,9 +438,10 @@ fn compare_endpoint(
     let is_local = interfaces
         .iter()
         .any(|interface| interface.subnet.contains(&host));
-    if let Some(primary) = interfaces
-        .first()
-        .filter(|_| is_virtual && is_control_plane && !is_local)
+    if is_virtual
+        && is_control_plane
+        && !is_local
+        && let Some(primary) = interfaces.first()
     {
         let message = format!(
             "the machine serves {named}, which is outside its subnet {}",

@@ -247,10 +247,10 @@ async fn of_control_plane(
     let mut may_encrypt = false;
     let mut files = BTreeSet::new();
     for machine in caches.machines_of_cluster(&key) {
-        let Some(owner) = caches
-            .owner_of(&machine)
-            .filter(|_| machine.spec.provider_id.is_some())
-        else {
+        if machine.spec.provider_id.is_none() {
+            continue;
+        }
+        let Some(owner) = caches.owner_of(&machine) else {
             continue;
         };
         if MachineRecord::from_machine(&machine).is_ok_and(|record| record.media.is_some()) {
@@ -366,7 +366,7 @@ fn of_pool(caches: &Caches, pool: &DCSIpHostnamePool, now: Timestamp) -> Vec<Ite
         }
         // The disks of unused entries do not exist yet.
         let is_used = records.contains_key(key) || disk.holder.is_some();
-        if let Some(Suspension::Failed(message)) = disk.suspension.as_ref().filter(|_| is_used) {
+        if is_used && let Some(Suspension::Failed(message)) = &disk.suspension {
             items.push(Item::Decision(format!("persistent disk {key}: {message}")));
         }
     }

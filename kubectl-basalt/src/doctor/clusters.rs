@@ -331,10 +331,10 @@ pub fn required_secrets(objects: &Objects) -> Vec<ObjectReference> {
             });
         };
         let is_initialized = is_true(cluster, "ControlPlaneInitialized");
-        let control_plane = objects
-            .referenced(cluster, "/spec/controlPlaneRef")
-            .filter(|_| is_initialized);
-        if control_plane.is_some_and(|object| kind(object) == "KubeadmControlPlane") {
+        let control_plane = objects.referenced(cluster, "/spec/controlPlaneRef");
+        if is_initialized
+            && control_plane.is_some_and(|object| kind(object) == "KubeadmControlPlane")
+        {
             for purpose in ["ca", "etcd", "proxy", "sa", "kubeconfig"] {
                 add(format!("{cluster_name}-{purpose}"));
             }

@@ -251,14 +251,13 @@ impl<'a> Outcome<'a> {
         }
         let to_check = |ObjectFinding { object, finding }| {
             let Finding { level, message } = finding;
-            match silence::find(objects, object, id, facts.now).filter(|_| level >= Level::Warning)
-            {
-                Some(silence) => Check {
+            match silence::find(objects, object, id, facts.now) {
+                Some(silence) if level >= Level::Warning => Check {
                     id,
                     level: Level::Silenced,
                     message: format!("{message} ({silence})"),
                 },
-                None => Check { id, level, message },
+                _ => Check { id, level, message },
             }
         };
         findings.into_iter().map(to_check).collect()

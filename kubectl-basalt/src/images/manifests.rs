@@ -63,10 +63,11 @@ fn selects(set: &Value, cluster: &Value) -> bool {
 
 fn collect_from_add_on(object: &Value, images: &mut BTreeSet<String>) {
     collect(object, images);
-    let data = object["data"]
+    if object["kind"] != "Secret" {
+        return;
+    }
+    for bytes in object["data"]
         .as_object()
-        .filter(|_| object["kind"] == "Secret");
-    for bytes in data
         .into_iter()
         .flatten()
         .filter_map(|(_, value)| STANDARD.decode(value.as_str()?).ok())

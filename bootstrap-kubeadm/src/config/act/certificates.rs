@@ -61,10 +61,14 @@ impl Actor {
                 .await?;
         }
         let found = certificates::find_certificates(facts, role, &self.secrets).await?;
-        if let Some((_, authority)) = found.first().filter(|_| role != MachineRole::JoinWorker) {
-            let endpoint = facts
-                .endpoint()
-                .filter(|_| role == MachineRole::JoinControlPlane);
+        if role != MachineRole::JoinWorker
+            && let Some((_, authority)) = found.first()
+        {
+            let endpoint = if role == MachineRole::JoinControlPlane {
+                facts.endpoint()
+            } else {
+                None
+            };
             rotation::add_files(&mut spec, authority, endpoint.as_deref(), self.clock.now())
                 .map_err(|error| CertificatesError::NotGenerated {
                     secret: key.name,

@@ -440,12 +440,11 @@ impl Directive {
                         .max(4)
                         .saturating_sub(digits.len()),
                 );
-                let shown =
-                    char::from_u32(u32::try_from(value).unwrap_or(u32::MAX)).filter(|_| self.sharp);
-                let shown = shown
-                    .filter(|shown| is_printable(*shown))
-                    .map(|shown| format!(" '{shown}'"));
-                return Some(blank.pad(&format!("U+{zeros}{digits}{}", shown.unwrap_or_default())));
+                let shown = match char::from_u32(u32::try_from(value).unwrap_or(u32::MAX)) {
+                    Some(shown) if self.sharp && is_printable(shown) => format!(" '{shown}'"),
+                    _ => String::new(),
+                };
+                return Some(blank.pad(&format!("U+{zeros}{digits}{shown}")));
             }
             _ => return None,
         };
@@ -501,10 +500,10 @@ impl Directive {
             digits
         };
         let sign = self.sign(value.is_sign_negative());
-        let filled = self
-            .width
-            .filter(|_| self.zero && !self.minus)
-            .unwrap_or_default();
+        let filled = match self.width {
+            Some(width) if self.zero && !self.minus => width,
+            _ => 0,
+        };
         let zeros = "0".repeat(filled.saturating_sub(digits.len() + sign.len()));
         Ok(Some(self.pad(&format!("{sign}{zeros}{digits}"))))
     }

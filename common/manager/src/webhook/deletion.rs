@@ -24,7 +24,10 @@ const ARGO_CD: &str = "argocd.argoproj.io/tracking-id";
 /// Returns a warning or a refusal. `cluster` is the Cluster that needs the object and is not being
 /// deleted, if any.
 pub fn admit(request: &Request, cluster: Option<&Cluster>) -> Result<Vec<String>, Vec<FieldError>> {
-    let Some(cluster) = cluster.filter(|_| !request.has_annotation(DELETE_FOR_MOVE)) else {
+    if request.has_annotation(DELETE_FOR_MOVE) {
+        return Ok(Vec::new());
+    }
+    let Some(cluster) = cluster else {
         return Ok(Vec::new());
     };
     let name = cluster.name_any();

@@ -38,11 +38,10 @@ impl ControlPlaneReconciler {
         inspection: &WorkloadInspection,
         report: &mut ReconcileReport,
     ) -> Result<Outcome, ReconcileError> {
-        let Some(client) = inspection
-            .client
-            .as_ref()
-            .filter(|_| inspection.initialized)
-        else {
+        if !inspection.initialized {
+            return Ok(Outcome::AwaitChange);
+        }
+        let Some(client) = &inspection.client else {
             return Ok(Outcome::AwaitChange);
         };
         let cluster = observed.desired.cluster_configuration();

@@ -278,10 +278,10 @@ fn beside_restore(facts: &Facts) -> Result<Step, Wait> {
         .machines
         .iter()
         .any(|machine| machine.deleting.is_none());
-    members::next_deletion_step(&old)
-        .ok()
-        .filter(|_| facts.receiver.is_some() && has_remaining)
-        .ok_or(Wait::Restoring)
+    if facts.receiver.is_none() || !has_remaining {
+        return Err(Wait::Restoring);
+    }
+    members::next_deletion_step(&old).map_err(|_| Wait::Restoring)
 }
 
 fn decide(facts: &Facts, decision: &mut Decision) -> Result<Step, Wait> {
@@ -494,7 +494,10 @@ fn plan_leadership_transfer(
     facts: &Facts,
     leaving: &MachineFact,
 ) -> Result<Option<LeadershipTransfer>, Wait> {
-    let Some(node) = leaving.node.as_deref().filter(|_| facts.managed_etcd()) else {
+    if !facts.managed_etcd() {
+        return Ok(None);
+    }
+    let Some(node) = leaving.node.as_deref() else {
         return Ok(None);
     };
     if let EtcdState::Unknown(reason) = &facts.etcd {

@@ -32,10 +32,11 @@ pub fn next(facts: &Facts, decision: &mut Decision) -> Option<Step> {
         .remediation
         .as_ref()
         .is_some_and(|record| is_over(facts, record));
-    let in_progress = facts
-        .remediation
-        .as_ref()
-        .filter(|_| !decision.is_remediation_over);
+    let in_progress = if decision.is_remediation_over {
+        None
+    } else {
+        facts.remediation.as_ref()
+    };
     // The replacement for the last remediation comes first, unless another broken Machine blocks
     // it.
     if in_progress.is_some() && !health_blocks_replacement(facts) {
@@ -139,12 +140,9 @@ fn check_remediation(facts: &Facts, broken: &MachineFact) -> Result<Permitted, C
         ));
     }
     // The replacement could not be created.
-    if let Some(refusal) = upgrade::etcd_upgrade_refusal(facts).filter(|_| {
-        facts
-            .machines
-            .iter()
-            .any(|machine| !machine.is_up_to_date())
-    }) {
+    if !facts.machines.iter().all(MachineFact::is_up_to_date)
+        && let Some(refusal) = upgrade::etcd_upgrade_refusal(facts)
+    {
         return deferred(&refusal);
     }
     let retry_count = next_retry_count(facts, broken)?;

@@ -76,11 +76,8 @@ pub fn etcd_target(desired: &DesiredState) -> EtcdTarget {
 
 /// Returns why new Machines cannot join etcd, and the remedy.
 pub fn etcd_upgrade_refusal(facts: &Facts) -> Option<String> {
-    if let Some(flag) = facts
-        .etcd_target
-        .removed_flag
-        .as_ref()
-        .filter(|_| facts.managed_etcd())
+    if facts.managed_etcd()
+        && let Some(flag) = &facts.etcd_target.removed_flag
     {
         return Some(format!(
             "etcd 3.7 and later do not start with the flag {flag}: replace it in \
@@ -148,13 +145,14 @@ struct PendingUpgrade<'a> {
 fn pending_upgrade(facts: &Facts) -> Option<PendingUpgrade<'_>> {
     let view = facts.etcd.view()?;
     let target = facts.etcd_target.minor?;
+    if view.runs(target) {
+        return None;
+    }
     let members = view
         .members
         .iter()
         .filter_map(|member| Some((member.parsed_version()?, member)));
-    let (release, oldest) = members
-        .min_by_key(|(release, _)| *release)
-        .filter(|_| !view.runs(target))?;
+    let (release, oldest) = members.min_by_key(|(release, _)| *release)?;
     Some(PendingUpgrade {
         target,
         oldest,

@@ -141,10 +141,10 @@ pub fn has_ready_etcd_pod(workload: &WorkloadState, node: &str) -> bool {
         .ok()
         .and_then(|nodes| nodes.get(node));
     let reports_state = found.is_some_and(|node| !is_unreachable(node) && !is_ready_unknown(node));
-    let pods = workload.pods.as_ref().ok().filter(|_| reports_state);
-    pods.is_some_and(|pods| {
-        pod_condition(machine::ETCD_POD, &format!("etcd-{node}"), pods).status == Status::True
-    })
+    reports_state
+        && workload.pods.as_ref().is_ok_and(|pods| {
+            pod_condition(machine::ETCD_POD, &format!("etcd-{node}"), pods).status == Status::True
+        })
 }
 
 /// Returns errors only if every Machine has a Node. Otherwise, an unknown Node may belong to one of

@@ -188,7 +188,7 @@ impl ManagementState {
                 self.machines.push(machine);
             } else if !machine.is_control_plane() || self.is_deleting() || !ready {
                 self.other_machines.push(machine.name_any());
-            } else if let Some(other) = controller.filter(|_| !has_same_name) {
+            } else if !has_same_name && let Some(other) = controller {
                 self.conflict = Some(format!(
                     "Machine {} has the label {CONTROL_PLANE}, but is controlled by {} {}: remove \
                      the label, or delete the Machine",

@@ -159,9 +159,10 @@ impl ControlPlaneReconciler {
         access: &EtcdAccess,
     ) -> Result<WorkloadState, String> {
         self.watcher.watch(key, client);
-        let upgrade = etcd_target(&observed.desired)
-            .minor
-            .filter(|_| has_outdated_machine(observed));
+        let upgrade = match etcd_target(&observed.desired).minor {
+            Some(target) if has_outdated_machine(observed) => Some(target),
+            _ => None,
+        };
         let mut open = self.open_etcd.lock().remove(key);
         let read = workload::read(
             client,
@@ -172,7 +173,10 @@ impl ControlPlaneReconciler {
             &mut open,
         )
         .await;
-        if let Some(open) = open.filter(|_| read.is_ok() && is_changing(observed)) {
+        if let Some(open) = open
+            && read.is_ok()
+            && is_changing(observed)
+        {
             self.open_etcd.lock().insert(key.clone(), open);
         }
         read.map_err(|error| {

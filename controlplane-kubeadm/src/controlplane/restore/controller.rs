@@ -105,7 +105,9 @@ impl Reconciler for RestoreReconciler {
         let control_plane = control_plane.and_then(|key| self.caches.control_planes.get(&key));
         let obstacle = obstacle(&restore, cluster.as_deref(), control_plane.as_deref());
         let is_deleted = restore.metadata.deletion_timestamp.is_some();
-        if let Some(cluster) = cluster.filter(|_| !is_deleted && obstacle.is_none())
+        if !is_deleted
+            && obstacle.is_none()
+            && let Some(cluster) = cluster
             && act::own_restore(&self.writer, &restore, &cluster).await?
         {
             return Ok(Outcome::AwaitChange);

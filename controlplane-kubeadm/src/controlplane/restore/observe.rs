@@ -125,10 +125,8 @@ impl ControlPlaneReconciler {
             progress.workers.is_none()
                 && observed.now.duration_since(progress.since) >= REGISTRATION
         };
-        if let Some(client) = inspection
-            .client
-            .as_ref()
-            .filter(|_| phase == Phase::Finishing)
+        if phase == Phase::Finishing
+            && let Some(client) = &inspection.client
             && restore.progress.as_ref().is_some_and(is_overdue)
         {
             restore.refusal = workload::refusal_of_new_machine(client.client()).await;
@@ -160,11 +158,7 @@ impl ControlPlaneReconciler {
         }
         // Just after a move, Machines do not name their Nodes. An installation with its own roles
         // may not read them.
-        let Some(client) = inspection
-            .client
-            .as_ref()
-            .filter(|_| inspection.workload.is_ok())
-        else {
+        let (Some(client), Ok(_)) = (&inspection.client, &inspection.workload) else {
             return Ok(false);
         };
         let clusters =
@@ -313,11 +307,10 @@ impl ControlPlaneReconciler {
             let Probe::Member(member) = probe else {
                 continue;
             };
-            let lost = member.voters.iter().find(|id| !answering.contains(id));
-            let Some(lost) = lost.filter(|_| !member.has_quorum(&answering)) else {
+            let Some(lost) = member.voters.iter().find(|id| !answering.contains(id)) else {
                 continue;
             };
-            if answering.contains(&member.id) {
+            if !member.has_quorum(&answering) && answering.contains(&member.id) {
                 match self
                     .machine_connector
                     .log_position(member.address, member.id, *lost, options)

@@ -88,7 +88,7 @@ pub(super) fn evaluate(inputs: &StatusInputs<'_>) -> ConditionUpdate {
     if !certificates {
         lines.push("* Control plane certificates are not available".to_owned());
     }
-    if let Some(etcd) = etcd.filter(|_| !has_quorum) {
+    if !has_quorum && let Some(etcd) = etcd {
         lines.push(etcd.counts());
     }
     if components.healthy == 0 {

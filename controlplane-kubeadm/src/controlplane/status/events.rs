@@ -92,9 +92,12 @@ pub fn collect(report: &ReconcileReport, error: Option<&ReconcileError>) -> Vec<
             | Step::Delete { rollout: true, .. }
             | Step::UpdateOrDelete { .. }))
     );
-    let unmet = crate::controlplane::decide::upgrade::etcd_upgrade_warning(&report.facts)
-        .filter(|_| is_rolling_out);
-    events.extend(unmet.map(|note| warning("Upgrade", ETCD_UPGRADE_REQUIRED, note)));
+    if is_rolling_out
+        && let Some(note) =
+            crate::controlplane::decide::upgrade::etcd_upgrade_warning(&report.facts)
+    {
+        events.push(warning("Upgrade", ETCD_UPGRADE_REQUIRED, note));
+    }
     let are_certificates_missing =
         report.certificates.status == Status::False && report.deletion.is_none();
     events.extend(are_certificates_missing.then(|| {

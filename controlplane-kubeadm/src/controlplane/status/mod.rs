@@ -265,10 +265,12 @@ fn scaling_down(inputs: &StatusInputs<'_>) -> ConditionUpdate {
 
 /// Returns the failure, unless the control plane is being deleted: then `Deleting` reports it.
 fn failure_line(inputs: &StatusInputs<'_>) -> Option<String> {
+    if inputs.deletion.is_some() {
+        return None;
+    }
     inputs
         .failure
         .as_ref()
-        .filter(|_| inputs.deletion.is_none())
         .map(|failure| format!("* {failure}"))
 }
 

@@ -36,9 +36,8 @@ impl RotationReconciler {
         let client = self.connect(observed).await?;
         let stage = state.record.stage;
         // In Drop nothing is left to encrypt, but the evidence must come from that stage.
-        if let Some(both) = state
-            .get(Credential::EncryptionKey)
-            .filter(|_| stage != Stage::Trust)
+        if stage != Stage::Trust
+            && let Some(both) = state.get(Credential::EncryptionKey)
             && let StepResult::Waiting(rest) =
                 self.rewrite(observed, client.client(), &both.new).await?
         {

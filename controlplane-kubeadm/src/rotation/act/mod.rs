@@ -150,9 +150,11 @@ impl RotationReconciler {
         // none.
         let keeps_machines =
             reason == Reason::CredentialsWrong || paused::is_paused(None, &rotation.metadata);
-        status.control_plane_revision = facts
-            .map_or(status.control_plane_revision, Facts::demanded_revision)
-            .filter(|_| !keeps_machines);
+        if keeps_machines {
+            status.control_plane_revision = None;
+        } else if let Some(facts) = facts {
+            status.control_plane_revision = facts.demanded_revision();
+        }
         if let Some(record) = facts.and_then(|facts| facts.record.as_ref()) {
             let runs = record.step != Step::Done;
             status.serial = Some(record.serial);

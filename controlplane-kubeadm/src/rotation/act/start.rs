@@ -166,11 +166,11 @@ impl RotationReconciler {
             .await?;
         // Without a surge, each successor takes the address of the Machine before it.
         let mut leaving = own.iter().map(|machine| {
-            machine
-                .metadata
-                .name
-                .as_deref()
-                .filter(|_| desired.max_surge == 0)
+            if desired.max_surge == 0 {
+                machine.metadata.name.as_deref()
+            } else {
+                None
+            }
         });
         if let Some(obstacle) = leaving.find_map(|name| prerequisites.obstacle(name)) {
             return Err(format!("The control plane cannot be replaced, because {obstacle}").into());

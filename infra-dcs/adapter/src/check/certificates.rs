@@ -39,7 +39,8 @@ pub(super) async fn bundle(
         site.host_str()?,
         site.port_or_known_default()?
     )];
-    if let Some(port) = upload_port.filter(|_| request.media_share.is_none())
+    if request.media_share.is_none()
+        && let Some(port) = upload_port
         && let Ok((_, session)) = sessions.open(request.clone()).await
     {
         // The findings report a list that cannot be read.

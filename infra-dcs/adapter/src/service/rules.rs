@@ -62,9 +62,8 @@ pub(super) async fn put(
         .as_ref()
         .map(|rule| rule.machine_urns.as_slice())
         .unwrap_or_default();
-    if let Some(rule_now) = present
-        .as_ref()
-        .filter(|_| has_same_members(members_now, &request.machine_urns))
+    if let Some(rule_now) = &present
+        && has_same_members(members_now, &request.machine_urns)
     {
         return check
             .content_of_rule(members_now)
@@ -102,8 +101,8 @@ pub(super) async fn delete(
 ) -> Result<DeleteExclusionRuleResponse, MachineError> {
     let cluster = cluster(session, &request.compute_cluster_urn).await?;
     // Without DRS, rules can be neither deleted nor in force.
-    if let Some(rule) =
-        find(&cluster, &request.name)?.filter(|_| check_drs_enabled(&cluster).is_ok())
+    if let Some(rule) = find(&cluster, &request.name)?
+        && check_drs_enabled(&cluster).is_ok()
     {
         let check = session.check(request.owner.as_ref());
         let permit = check

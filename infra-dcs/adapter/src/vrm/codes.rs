@@ -182,9 +182,12 @@ pub fn is(error: &MachineError, codes: &[&str]) -> bool {
 /// Returns what a user can do if the site refuses the files or the share of an import.
 pub fn cure_of_import(error: &MachineError) -> Option<&'static str> {
     if is(error, SHARE_REFUSED) {
-        return table::action(SHARE_REFUSED[0]);
+        table::action(SHARE_REFUSED[0])
+    } else if is(error, BAD_PACKAGE) {
+        table::action(code(error))
+    } else {
+        None
     }
-    table::action(code(error)).filter(|_| is(error, BAD_PACKAGE))
 }
 
 /// Whether an import may have failed because the site needs another kind of package.

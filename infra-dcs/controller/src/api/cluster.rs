@@ -106,11 +106,11 @@ impl DCSClusterSpec {
     /// Returns the name of the cluster's own Secret with credentials, unless an identity replaces
     /// it.
     pub fn secret_name(&self) -> Option<&str> {
-        let reference = self
-            .credential_secret_ref
+        if self.identity_name().is_some() {
+            return None;
+        }
+        self.credential_secret_ref
             .as_ref()
-            .filter(|_| self.identity_name().is_none());
-        reference
             .map(|reference| reference.name.as_str())
             .filter(|name| !name.is_empty())
     }

@@ -40,13 +40,10 @@ pub struct VolumeClaim {
 }
 
 pub(super) fn claimed_vm(machine: &DCSMachine) -> Vec<String> {
-    machine
-        .spec
-        .vm_urn
-        .iter()
-        .filter(|_| !machine::is_copy(machine))
-        .cloned()
-        .collect()
+    match &machine.spec.vm_urn {
+        Some(urn) if !machine::is_copy(machine) => vec![urn.clone()],
+        _ => Vec::new(),
+    }
 }
 
 pub(super) fn claimed_volumes(pool: &DCSIpHostnamePool) -> Vec<String> {
@@ -63,10 +60,10 @@ pub(super) fn disputed_cluster(machine: &DCSMachine) -> Vec<String> {
 
 fn recorded_rival(machine: &DCSMachine) -> Option<String> {
     let record = MachineRecord::from_machine(machine).ok()?;
-    record
-        .rival_of(machine)
-        .filter(|_| !record.is_copy(machine))
-        .cloned()
+    if record.is_copy(machine) {
+        return None;
+    }
+    record.rival_of(machine).cloned()
 }
 
 fn own_records(pool: &DCSIpHostnamePool) -> impl Iterator<Item = DiskRecord> {

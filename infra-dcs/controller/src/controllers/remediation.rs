@@ -435,10 +435,10 @@ fn map_owner(old: Option<&Machine>, new: Option<&Machine>) -> Vec<ObjectKey> {
             paused::is_paused(None, &machine.metadata),
         )
     };
-    let Some(machine) = new.filter(|_| old.map(facts) != new.map(facts)) else {
-        return Vec::new();
-    };
-    vec![ObjectKey::of(machine)]
+    match new {
+        Some(machine) if old.map(facts) != new.map(facts) => vec![ObjectKey::of(machine)],
+        _ => Vec::new(),
+    }
 }
 
 /// Maps a `DCSMachine` to the `DCSRemediation` of its Machine.
@@ -473,7 +473,10 @@ fn map_machine(old: Option<&DCSMachine>, new: Option<&DCSMachine>) -> Vec<Object
 /// Maps a Cluster that was paused or resumed to its `DCSRemediation`s.
 fn map_cluster(caches: &Caches, old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
     let facts = |cluster: &Cluster| cluster.spec.paused;
-    let Some(cluster) = new.filter(|_| old.map(facts) != new.map(facts)) else {
+    if old.map(facts) == new.map(facts) {
+        return Vec::new();
+    }
+    let Some(cluster) = new else {
         return Vec::new();
     };
     let remediations = caches.remediations_of_cluster(&ObjectKey::of(cluster));

@@ -163,7 +163,9 @@ impl SecretReconciler {
         }
         // A refused login is repeated when the Secret changes, so the Secret is not changed until a
         // login was accepted.
-        if let Some(patch) = protection(&secret, infra).filter(|_| is_accepted(infra)) {
+        if is_accepted(infra)
+            && let Some(patch) = protection(&secret, infra)
+        {
             self.record_protected(infra, Some(name)).await?;
             self.secrets
                 .merge("credentials-protect", &secret, patch)

@@ -207,12 +207,10 @@ fn line(disk: &Disk, all: &[Disk]) -> String {
         .options
         .iter()
         .any(|option| option.starts_with("-L") || option.starts_with("--label"));
-    let slot = disk
-        .slot()
-        .filter(|_| LABELLED.contains(&format) && !has_own_label);
-    let label = slot
-        .map(|slot| format!("{LABEL}{slot}"))
-        .unwrap_or_default();
+    let label = match disk.slot() {
+        Some(slot) if LABELLED.contains(&format) && !has_own_label => format!("{LABEL}{slot}"),
+        _ => String::new(),
+    };
     let serial = Some(visible_serial(disk))
         .filter(|serial| {
             all.iter()

@@ -264,20 +264,22 @@ fn from_published_status(pool: &DCSIpHostnamePool) -> DiskRecords {
         let volume = text(&disk.volume_urn);
         let vm = text(&disk.attached_vm_urn);
         let changed = disk.last_transition_time.as_ref().map(|time| time.0);
-        let record = DiskRecord {
+        let mut record = DiskRecord {
             machine: disk.owner_machine_name.clone().unwrap_or_default(),
             machine_uid: disk.owner_machine_uid.clone().unwrap_or_default(),
-            // A volume without URN is being created.
-            attempt: changed
-                .filter(|_| volume.is_none())
-                .map(|at| Attempt { at }),
-            freed: changed.filter(|_| volume.is_some() && vm.is_none()),
             datastore: disk.datastore_urn.clone().unwrap_or_default(),
             taken_over: true,
-            vm: vm.filter(|_| volume.is_some()),
             volume,
             ..DiskRecord::default()
         };
+        if record.volume.is_none() {
+            // A volume without URN is being created.
+            record.attempt = changed.map(|at| Attempt { at });
+        } else if vm.is_none() {
+            record.freed = changed;
+        } else {
+            record.vm = vm;
+        }
         (DiskKey::new(&disk.ip, disk.slot), record)
     };
     disks.iter().map(record).collect()

@@ -236,9 +236,10 @@ pub fn release(pool: &DCSIpHostnamePool, claims: &mut IpClaims, ip: &str, now: T
 /// Returns the time at which a released entry can be claimed again; `None` if there is no delay. A
 /// replacement must get persistent disks at once, and a pool that is being deleted must not wait.
 fn release_time(pool: &DCSIpHostnamePool, ip: &str, claim: &IpClaim) -> Option<Timestamp> {
-    let released_at = claim
-        .released_at
-        .filter(|_| pool.metadata.deletion_timestamp.is_none())?;
+    if pool.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let released_at = claim.released_at?;
     let entry = pool
         .spec
         .pool
@@ -269,7 +270,10 @@ pub fn find_abandoned(
     let mut next: Option<SignedDuration> = None;
     let mut abandoned = Vec::new();
     for (ip, claim) in claims {
-        let Some(since) = claim.missing_since.filter(|_| !claim.retained) else {
+        if claim.retained {
+            continue;
+        }
+        let Some(since) = claim.missing_since else {
             continue;
         };
         let left = MISSING.saturating_sub(now.duration_since(since));

@@ -344,7 +344,8 @@ impl MachineRecord {
 
     /// Returns the other management cluster that this very object has found in the mark of its VM.
     pub fn rival_of(&self, machine: &DCSMachine) -> Option<&String> {
-        self.rival.as_ref().filter(|_| self.is_held_by(machine))
+        let rival = self.rival.as_ref()?;
+        self.is_held_by(machine).then_some(rival)
     }
 
     /// Records that a machine holds its VM, alone or beside another management cluster.

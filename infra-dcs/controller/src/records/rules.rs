@@ -67,9 +67,10 @@ impl Role {
 
     /// Returns the rules that may exist at the site.
     pub fn known(self, infra: &DCSCluster) -> BTreeSet<RuleKey> {
-        let reported = current_status(infra)
-            .filter(|_| self == Self::ControlPlane)
-            .and_then(|rule| rule.cluster_urn);
+        let reported = match self {
+            Self::ControlPlane => current_status(infra).and_then(|rule| rule.cluster_urn),
+            Self::Workers => None,
+        };
         let reported = reported.map(|compute_cluster| RuleKey {
             compute_cluster,
             name: control_plane_rule(infra),

@@ -192,8 +192,10 @@ impl Drop for WorkerSlot {
         by_site
             .entry(self.site.clone())
             .and_modify(|queue| queue.running -= 1);
-        let has_room = self.sites.has_room(&by_site, &self.site);
-        let Some(queue) = by_site.get_mut(&self.site).filter(|_| has_room) else {
+        if !self.sites.has_room(&by_site, &self.site) {
+            return;
+        }
+        let Some(queue) = by_site.get_mut(&self.site) else {
             return;
         };
         let next = queue.waiting.pop_front();

@@ -183,7 +183,8 @@ fn admit_cluster_template(request: &Request) -> ValidationResult {
         // The topology controller uses dry runs to compare changes that it does not
         // store.
         let is_dry_run = request.dry_run && request.has_annotation(TOPOLOGY_DRY_RUN);
-        validation::cluster_template(old.as_ref().filter(|_| !is_dry_run), &new)
+        let old = if is_dry_run { None } else { old.as_ref() };
+        validation::cluster_template(old, &new)
     })
 }
 

@@ -318,17 +318,13 @@ fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
         (None, None) => plan::next(facts, restore),
         (Some(progress), None) => run::next(facts, restore, progress),
     };
-    match restore
-        .stall
-        .as_ref()
-        .filter(|_| decision.reason == Reason::InProgress)
-    {
-        Some(stall) => Decision {
+    match &restore.stall {
+        Some(stall) if decision.reason == Reason::InProgress => Decision {
             reason: Reason::Blocked,
             message: format!("{}. {stall}", decision.message),
             ..decision
         },
-        None => decision,
+        _ => decision,
     }
 }
 

@@ -26,10 +26,13 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
         since: facts.now,
         plan: Plan::default(),
         machine: None,
-        survivors: voters(restore)
-            .filter(|_| is_repair)
-            .map(|(name, member)| (name.clone(), member.id))
-            .collect(),
+        survivors: if is_repair {
+            voters(restore)
+                .map(|(name, member)| (name.clone(), member.id))
+                .collect()
+        } else {
+            BTreeMap::new()
+        },
         addresses: restore.addresses.clone(),
         workers: None,
     };
@@ -130,11 +133,10 @@ fn from_snapshot(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle
         .source_state
         .as_ref()
         .is_some_and(|state| state.status == "True");
-    let source = restore
-        .source
-        .as_ref()
-        .filter(|_| is_ready)
-        .ok_or_else(|| restore.source_wait(facts.now))?;
+    let source = match &restore.source {
+        Some(source) if is_ready => source,
+        _ => return Err(restore.source_wait(facts.now)),
+    };
     version_mismatch(facts, restore, source).map_or(Ok(()), blocked)?;
     let replaced = restore
         .workers
@@ -247,12 +249,11 @@ fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
     }
     let Some((survivor, _)) = logs.iter().max_by_key(|(_, log)| **log) else {
         // Without the etcd CA, nothing is probed.
-        restore
-            .prerequisites
-            .missing
-            .as_ref()
-            .filter(|_| restore.probes.is_empty())
-            .map_or(Ok(()), blocked)?;
+        if restore.probes.is_empty()
+            && let Some(missing) = &restore.prerequisites.missing
+        {
+            return blocked(missing);
+        }
         return blocked(
             "No member of etcd answers: start the VMs, open their ports 2379 and 2380 to the \
              management cluster, or restore a snapshot",

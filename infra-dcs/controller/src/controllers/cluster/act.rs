@@ -61,10 +61,8 @@ impl ClusterReconciler {
             .map(String::as_str)
             .chain([CLUSTER_FINALIZER]);
         patch["metadata"]["finalizers"] = finalizers.collect();
-        if let Some(secret) = infra
-            .spec
-            .secret_name()
-            .filter(|_| !infra.annotations().contains_key(PROTECTED))
+        if !infra.annotations().contains_key(PROTECTED)
+            && let Some(secret) = infra.spec.secret_name()
         {
             patch["metadata"]["annotations"] = json!({PROTECTED: secret});
         }

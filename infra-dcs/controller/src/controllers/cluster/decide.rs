@@ -244,7 +244,11 @@ pub(super) fn status(
         .iter()
         .any(|condition| condition.type_ == common::READY)
     {
-        let obstacle = login.filter(|_| !accepted).or(domains.filter(|_| !ready));
+        let obstacle = match (login, domains) {
+            (Some(login), _) if !accepted => Some(login),
+            (_, Some(domains)) if !ready => Some(domains),
+            _ => None,
+        };
         let summary = match obstacle {
             Some(cause) => ConditionUpdate::new(
                 common::READY,

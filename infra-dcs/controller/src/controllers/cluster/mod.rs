@@ -134,7 +134,7 @@ impl ClusterReconciler {
         self.repeat_as_event(context, &condition).await;
         Ok(Login {
             condition,
-            site: site.filter(|_| answer.error().is_none()),
+            site: if answer.error().is_none() { site } else { None },
             retry_after,
         })
     }

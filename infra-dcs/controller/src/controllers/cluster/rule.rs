@@ -74,7 +74,11 @@ pub(super) fn status(rules: Rules, indexes: &[i64]) -> Option<ControlPlaneHAStat
     Some(ControlPlaneHAStatus {
         cluster_urn: is_single.then_some(key.compute_cluster),
         members: Some(rules.into_values().flatten().collect()),
-        rule_index: indexes.first().copied().filter(|_| is_single),
+        rule_index: if is_single {
+            indexes.first().copied()
+        } else {
+            None
+        },
         rule_name: Some(key.name),
     })
 }

@@ -48,7 +48,10 @@ fn map_identity(
             identity.metadata.deletion_timestamp.is_some(),
         )
     };
-    let Some(identity) = new.or(old).filter(|_| old.map(facts) != new.map(facts)) else {
+    if old.map(facts) == new.map(facts) {
+        return Vec::new();
+    }
+    let Some(identity) = new.or(old) else {
         return Vec::new();
     };
     caches

@@ -51,13 +51,12 @@ fn describe_call(pool: &DCSIpHostnamePool, disk: &Disk, call: &Call) -> CallId {
         call,
         Call::Attach { .. } | Call::Detach { .. } | Call::Grow { .. }
     );
-    let machine = disk
-        .holder
-        .as_ref()
-        .filter(|_| changes_vm)
-        .map(|holder| ObjectKey::of(&*holder.machine));
+    let object = match &disk.holder {
+        Some(holder) if changes_vm => ObjectKey::of(&*holder.machine),
+        _ => ObjectKey::of(pool).with_name(disk.key.resource(pool)),
+    };
     CallId {
-        object: machine.unwrap_or_else(|| ObjectKey::of(pool).with_name(disk.key.resource(pool))),
+        object,
         description: format!("{call:?}"),
     }
 }
@@ -147,9 +146,7 @@ impl DiskReconciler {
             self.pool_changes.merge(&self.writer, pool, patch),
         )
         .await?;
-        if let Some(annotations) =
-            requests::removal(&written, RECREATE_VOLUMES).filter(|_| is_served)
-        {
+        if is_served && let Some(annotations) = requests::removal(&written, RECREATE_VOLUMES) {
             let patch = json!({"metadata": {"uid": pool.uid(), "annotations": annotations}});
             let key = ObjectKey::of(pool);
             let removed = self

@@ -131,10 +131,10 @@ fn vm_of_call(plan: &Plan) -> Option<String> {
         plan.phase,
         Some(DiskPhase::Attaching | DiskPhase::Detaching)
     ) || matches!(plan.call, Some(decide::Call::Grow { .. }));
-    plan.record
-        .as_ref()
-        .filter(|_| moving)
-        .and_then(|record| record.vm.clone())
+    if !moving {
+        return None;
+    }
+    plan.record.as_ref()?.vm.clone()
 }
 
 /// Returns the pools that still have volumes of a cluster. They must be deleted with it, except

@@ -90,10 +90,11 @@ impl PoolDisksStatus {
                 .declared
                 .as_ref()
                 .and_then(|declared| declared.path.clone());
-            let kept = record
-                .volume
-                .as_ref()
-                .filter(|_| disk.is_kept && !record.ending);
+            let kept = if disk.is_kept && !record.ending {
+                record.volume.as_ref()
+            } else {
+                None
+            };
             let advice = |urn| {
                 format!(
                     "the volume is kept for its Cluster; to delete it, set annotation \
@@ -125,7 +126,10 @@ fn status(
     let text = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     PersistentDiskStatus {
         // During creation, the recorded VM is not yet one to which the volume is attached.
-        attached_vm_urn: record.vm.clone().filter(|_| phase != DiskPhase::Creating),
+        attached_vm_urn: match phase {
+            DiskPhase::Creating => None,
+            _ => record.vm.clone(),
+        },
         datastore_urn: text(&record.datastore),
         ip: key.ip.clone(),
         last_error: None,

@@ -41,11 +41,11 @@ pub fn choose(candidates: Candidates<'_>, in_use: &[KeysInUse], has_data: bool) 
         [] => candidates.secret.is_none() || candidates.is_generated,
         _ => in_use.iter().any(|keys| keys.from_files),
     };
-    let (source, text) = match (candidates.file.filter(|_| prefers_file), candidates.secret) {
-        (Some(""), _) => return Source::Files,
-        (Some(file), _) => (Source::Files, file),
-        (None, Some(secret)) => (Source::Secret, secret),
-        (None, None) => {
+    let (source, text) = match (candidates.file, candidates.secret) {
+        (Some(""), _) if prefers_file => return Source::Files,
+        (Some(file), _) if prefers_file => (Source::Files, file),
+        (_, Some(secret)) => (Source::Secret, secret),
+        (_, None) => {
             return if in_use.is_empty() && !has_data {
                 Source::New
             } else {

@@ -82,11 +82,13 @@ impl Caches {
         infra: &DCSCluster,
     ) -> Option<Conflict> {
         let own = nics(machine);
-        let served = virtual_address(infra).filter(|_| is_control_plane(machine));
-        let served = served.zip(own.first()).map(|(address, nic)| Nic {
-            address: address.to_owned(),
-            ..nic.clone()
-        });
+        let served = match (virtual_address(infra), own.first()) {
+            (Some(address), Some(nic)) if is_control_plane(machine) => Some(Nic {
+                address: address.to_owned(),
+                ..nic.clone()
+            }),
+            _ => None,
+        };
         let find = |nic: &Nic, is_served: bool| {
             let holder = self
                 .machine_with(nic, machine, infra)

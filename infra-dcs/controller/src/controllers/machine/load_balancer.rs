@@ -41,7 +41,8 @@ pub(super) fn default_image<'a>(
     let images: Vec<Option<String>> = control_plane.filter_map(has_boot_data).collect();
     let default = default.map(str::to_owned);
     if images.is_empty() {
-        return default.filter(|_| !has_own_pod());
+        let default = default?;
+        return (!has_own_pod()).then_some(default);
     }
     images
         .into_iter()

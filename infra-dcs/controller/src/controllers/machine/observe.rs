@@ -67,13 +67,10 @@ impl MachineReconciler {
     /// Returns the addresses that other machines of the pool use, if this one has yet to choose an
     /// entry.
     pub(super) fn recorded(&self, context: &MachineContext) -> RecordedAddresses {
-        let pool = context
-            .machine
-            .spec
-            .ip_host_pool_ref
-            .own_pool()
-            .filter(|_| context.record.ip().is_none());
-        let Some(pool) = pool else {
+        if context.record.ip().is_some() {
+            return RecordedAddresses::default();
+        }
+        let Some(pool) = context.machine.spec.ip_host_pool_ref.own_pool() else {
             return RecordedAddresses::default();
         };
         let others = self.caches.machines_of_pool(&context.key.with_name(pool));
@@ -101,10 +98,13 @@ impl MachineReconciler {
     pub(super) async fn decide(&self, context: &MachineContext) -> Result<Plan, ReconcileError> {
         let management_cluster = self.management.uid().await?;
         let is_placed = context.machine.spec.vm_urn.is_none() && context.record.placement.is_some();
-        let infra = context.infra.as_deref().filter(|_| is_placed);
+        let conflict = match &context.infra {
+            Some(infra) if is_placed => self.caches.find_conflict(&context.machine, infra),
+            _ => None,
+        };
         let mut facts = Facts {
             management_cluster: &management_cluster,
-            conflict: infra.and_then(|infra| self.caches.find_conflict(&context.machine, infra)),
+            conflict,
             machine: &context.machine,
             record: &context.record,
             owner: context.owner.as_deref(),

@@ -72,7 +72,7 @@ impl CreationQueue {
                     .ok()
                     .and_then(|record| record.task);
                 let is_cloning = task.is_some_and(|task| task.work == Work::Create);
-                if let Some(site) = self.caches.site_of(&*machine).filter(|_| is_cloning) {
+                if is_cloning && let Some(site) = self.caches.site_of(&*machine) {
                     permits.count_clone(&site, &ObjectKey::of(&*machine), now);
                 }
             }

@@ -97,9 +97,10 @@ impl Caches {
     /// this is not a proof.
     fn other_version(&self, machine: &DCSMachine, other: &DCSMachine) -> Option<String> {
         let name = &machine.spec.vm_template_name;
-        let its_owner = self
-            .owner_of(other)
-            .filter(|_| other.spec.vm_template_name == *name)?;
+        if other.spec.vm_template_name != *name {
+            return None;
+        }
+        let its_owner = self.owner_of(other)?;
         let kubelet = &its_owner
             .status
             .as_ref()?

@@ -157,12 +157,14 @@ impl Reconciler for TemplateReconciler {
             fault::around("template-own", self.writer.merge(&*template, patch)).await?;
             return Ok(Outcome::Requeue(Duration::ZERO));
         }
-        let infra = cluster
-            .as_ref()
-            .and_then(|cluster| self.caches.infra_of_cluster(cluster))
-            // The status of a paused template follows its spec, but the site is not called.
-            .filter(|_| !paused::is_paused(cluster.as_deref(), &template.metadata))
-            .filter(|infra| is_accepted(infra));
+        // The status of a paused template follows its spec, but the site is not called.
+        let infra = match &cluster {
+            Some(cluster) if !paused::is_paused(Some(cluster), &template.metadata) => self
+                .caches
+                .infra_of_cluster(cluster)
+                .filter(|infra| is_accepted(infra)),
+            _ => None,
+        };
         let spec = &template.spec.template.spec;
         // The cluster of a new template is about to become ready.
         if let Some(delay) = self

@@ -117,7 +117,9 @@ fn with_volume(
             record.datastore
         ));
     }
-    if let Some(mounted) = before.path.as_ref().filter(|_| before.path != after.path) {
+    if before.path != after.path
+        && let Some(mounted) = &before.path
+    {
         match entry
             .persistent_disk
             .iter()

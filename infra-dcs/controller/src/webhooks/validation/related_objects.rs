@@ -146,13 +146,15 @@ pub fn pool_addresses<'a>(
         .filter(|cluster| cluster.namespace() == new.namespace());
     let error = |cluster: &DCSCluster| {
         let address = virtual_address(cluster)?;
-        let place =
-            place(new, address).filter(|_| old.is_none_or(|old| place(old, address).is_none()))?;
+        let field = place(new, address)?;
+        if old.is_some_and(|old| place(old, address).is_some()) {
+            return None;
+        }
         let message = format!(
             "{address} is the virtual IP address of DCSCluster {}; use another address",
             cluster.name_any()
         );
-        Some(FieldError::new(place, message))
+        Some(FieldError::new(field, message))
     };
     of_namespace.filter_map(error).collect()
 }

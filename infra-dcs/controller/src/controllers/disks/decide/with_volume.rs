@@ -66,7 +66,7 @@ fn handle_lost_volume(facts: &Facts<'_>, record: &DiskRecord, urn: &str) -> Deci
         Reading::Known(task) => is_deleting && task.state() == v1::TaskState::Done,
         Reading::Unread | Reading::Failed(_) => false,
     };
-    if let Some(waiting) = check_inventory(facts, record, urn).filter(|_| !has_deleted_it) {
+    if !has_deleted_it && let Some(waiting) = check_inventory(facts, record, urn) {
         return waiting;
     }
     if record.ending || facts.ending {
@@ -149,12 +149,9 @@ fn handle_detached(facts: &Facts<'_>, record: &DiskRecord, volume: &v1::Volume) 
         };
         return delete(facts, &record, volume);
     }
-    let Some(declared) = facts.declared.filter(|_| {
-        matches!(
-            facts.attachment,
-            DesiredAttachment::NotYet | DesiredAttachment::Attach { .. }
-        )
-    }) else {
+    let (Some(declared), DesiredAttachment::NotYet | DesiredAttachment::Attach { .. }) =
+        (facts.declared, facts.attachment)
+    else {
         return available(record);
     };
     // Report this before the VM is created.

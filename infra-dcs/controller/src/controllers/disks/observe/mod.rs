@@ -292,10 +292,12 @@ impl Caches {
                 ..v1::Owner::default()
             },
             declared: declared.cloned(),
-            convertible_disk: holder
-                .zip(declared)
-                .filter(|_| volume.is_none())
-                .and_then(|(holder, declared)| self.convertible_disk(pool, holder, declared)),
+            convertible_disk: match (holder, declared) {
+                (Some(holder), Some(declared)) if volume.is_none() => {
+                    self.convertible_disk(pool, holder, declared)
+                }
+                _ => None,
+            },
             ending,
             is_kept: is_unclaimed && !ending && (removal.of_entry || removal.of_pool),
             recreate: recreate.contains(&key.to_string())
@@ -439,11 +441,10 @@ fn find_convertible_disk(
     template: Option<&DCSMachineSpec>,
     declared: &PersistentDisk,
 ) -> Option<ConvertibleDisk> {
-    let vm = machine
-        .spec
-        .vm_urn
-        .clone()
-        .filter(|_| machine.spec.provider_id.is_some())?;
+    if machine.spec.provider_id.is_none() {
+        return None;
+    }
+    let vm = machine.spec.vm_urn.clone()?;
     // The system disk has sequence number 1; the data disks follow.
     let disks = || data_disk_specs(&machine.spec).zip(2..);
     let by_sequence = || {

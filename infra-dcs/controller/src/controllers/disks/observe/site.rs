@@ -88,8 +88,8 @@ impl DiskReconciler {
             .as_deref()
             .and_then(|infra| management::left_to(infra, &management_cluster))
             .is_some();
-        match record.filter(|_| !is_paused) {
-            Some(record) if record.is_copy(&disk.mark.resource) => {
+        if !is_paused && let Some(record) = record {
+            if record.is_copy(&disk.mark.resource) {
                 return Ok(disown(
                     record,
                     is_removed,
@@ -97,15 +97,13 @@ impl DiskReconciler {
                 ));
             }
             // The volume remains for the other management cluster.
-            Some(_) if is_left && is_removed => return Ok(Plan::suspended(None, None, None)),
-            _ => {}
+            if is_left && is_removed {
+                return Ok(Plan::suspended(None, None, None));
+            }
         }
-        let Some(infra) = disk
-            .infra
-            .as_deref()
-            .filter(|_| disk.suspension.is_none() && !is_left)
-        else {
-            return Ok(Plan::suspended(disk.suspension.as_ref(), record, status));
+        let infra = match disk.infra.as_deref() {
+            Some(infra) if disk.suspension.is_none() && !is_left => infra,
+            _ => return Ok(Plan::suspended(disk.suspension.as_ref(), record, status)),
         };
         let name = infra.name_any();
         let mark = v1::Owner {

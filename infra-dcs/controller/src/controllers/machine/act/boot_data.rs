@@ -91,8 +91,12 @@ impl MachineReconciler {
         } else {
             None
         };
-        let infra = context.infra.as_ref().filter(|_| owner.is_control_plane());
-        let balancer = infra.map(|infra| &infra.spec.control_plane_load_balancer);
+        let balancer = match &context.infra {
+            Some(infra) if owner.is_control_plane() => {
+                Some(&infra.spec.control_plane_load_balancer)
+            }
+            _ => None,
+        };
         let load_balancer_image = balancer.and_then(|balancer| {
             let default = self.defaults.load_balancer_image.as_deref();
             let others = self.other_machines(context);
@@ -169,13 +173,9 @@ async fn node_labels(
     format: Format,
     value: &[u8],
 ) -> Result<NodeLabels, MachineError> {
-    let Some(placement) = context
-        .record
-        .placement
-        .as_ref()
-        .filter(|_| NodeLabels::are_requested(format, value))
-    else {
-        return Ok(NodeLabels::default());
+    let placement = match &context.record.placement {
+        Some(placement) if NodeLabels::are_requested(format, value) => placement,
+        _ => return Ok(NodeLabels::default()),
     };
     let zone = if let Some(name) = context.failure_domain() {
         name.to_owned()

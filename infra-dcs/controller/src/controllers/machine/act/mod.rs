@@ -464,7 +464,11 @@ impl MachineReconciler {
         let delay = self
             .status_delay
             .remaining(&context.key, status::is_progress(&context.machine, &status));
-        let unwritten = self.caches.unwritten.since(&context.key).filter(|_| waits);
+        let unwritten = if waits {
+            self.caches.unwritten.since(&context.key)
+        } else {
+            None
+        };
         let age = unwritten.map(|since| self.clock.now().duration_since(since).unsigned_abs());
         // A status must not show what the stored record does not have.
         let is_due = delay.is_none() && context.machine.status.as_ref() != Some(&status);

@@ -66,12 +66,8 @@ fn missing_vm<'a>(facts: &Facts<'a>) -> Option<&'a str> {
         // A creation needs no doubt: the site refuses a second VM with the same UUID.
         let is_deleting = facts.machine.metadata.deletion_timestamp.is_some();
         let is_missing = matches!(&facts.vms_of_attempt, Reading::Known(found) if found.is_empty());
-        return facts
-            .record
-            .attempt
-            .as_ref()
-            .filter(|_| is_deleting && is_missing)
-            .map(|attempt| attempt.id.as_str());
+        let attempt = facts.record.attempt.as_ref()?;
+        return (is_deleting && is_missing).then_some(attempt.id.as_str());
     };
     let is_early = facts.is_provisioned()
         && facts

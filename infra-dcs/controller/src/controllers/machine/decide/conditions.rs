@@ -100,10 +100,10 @@ pub fn blocked_by_error(type_: &str, doing: &str, error: &MachineError) -> Block
     // `retry_after` of login errors applies to the login, not to this object: the Secret may be
     // corrected earlier.
     let is_login = matches!(error.reason, Reason::Credentials | Reason::LockedOut);
-    let requeue_after = error
-        .retry_after
-        .filter(|_| !is_login)
-        .map_or(requeue_after, |after| after.max(requeue_after));
+    let requeue_after = match error.retry_after {
+        Some(after) if !is_login => after.max(requeue_after),
+        _ => requeue_after,
+    };
     Blocked {
         condition: false_condition(type_, reason, format!("{doing}: {error}")),
         requeue_after,

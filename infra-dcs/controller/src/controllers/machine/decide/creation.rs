@@ -36,10 +36,10 @@ pub(super) fn create(facts: &Facts<'_>) -> Decision {
     // While names are resolved, no call that creates a VM is pending.
     let is_open = facts.machine.spec.vm_urn.is_none()
         && (record.attempt.is_none() || record.placement.is_none());
-    if let Some(decision) = network::follow_entry(facts)
-        .filter(|_| is_open)
-        .or_else(|| network::check_claim(facts))
-    {
+    if is_open && let Some(decision) = network::follow_entry(facts) {
+        return decision;
+    }
+    if let Some(decision) = network::check_claim(facts) {
         return decision;
     }
     if let Some(waiting) = disks::check_before_creation(facts) {
@@ -327,12 +327,10 @@ fn has_unrecorded_start(facts: &Facts<'_>) -> bool {
 /// Some sites report an empty drive until the VM is running, or always. So an accepted request is
 /// repeated only if its task failed, and once after the start.
 fn lacks_media(facts: &Facts<'_>, vm: &v1::Machine, failed: bool) -> bool {
-    let Some(media) = facts
-        .record
-        .media
-        .as_ref()
-        .filter(|_| vm.boot_media.is_empty())
-    else {
+    if !vm.boot_media.is_empty() {
+        return false;
+    }
+    let Some(media) = &facts.record.media else {
         return false;
     };
     let attach_failed = failed && is_last_task(facts, Work::AttachMedia);

@@ -17,7 +17,10 @@ use crate::{
 
 /// Waits until the disks of the entry exist and are detached from the previous VM.
 pub(super) fn check_before_creation(facts: &Facts<'_>) -> Option<Decision> {
-    let pool = facts.pool.filter(|_| facts.machine.spec.vm_urn.is_none())?;
+    if facts.machine.spec.vm_urn.is_some() {
+        return None;
+    }
+    let pool = facts.pool?;
     let ip = facts.record.ip()?;
     Some(wait_for_disks(readiness::check_before_creation(pool, ip)?))
 }

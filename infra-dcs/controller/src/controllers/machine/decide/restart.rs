@@ -33,10 +33,10 @@ fn is_active(facts: &Facts<'_>) -> bool {
 /// Returns the condition of a VM that is being restarted. `failure` is that of the last task.
 pub(super) fn condition(facts: &Facts<'_>, failure: Option<&str>) -> Option<ConditionUpdate> {
     // `VMStopPending` reports why the VM does not stop.
-    let failure = failure
-        .filter(|_| facts.record.stop.is_none())
-        .map(previous_failure)
-        .unwrap_or_default();
+    let failure = match failure {
+        Some(failure) if facts.record.stop.is_none() => previous_failure(failure),
+        _ => String::new(),
+    };
     let message = format!("the VM is being restarted, because its Machine is unhealthy{failure}");
     is_active(facts).then(|| {
         false_condition(

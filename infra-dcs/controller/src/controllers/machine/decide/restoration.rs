@@ -120,11 +120,10 @@ pub(super) fn check_identity(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Deci
 /// Blocks new claims while the IP address of another machine's VM is unknown: it could be assigned
 /// twice.
 pub(super) fn check_before_claim(facts: &Facts<'_>) -> Option<Decision> {
-    let other = facts
-        .recorded
-        .unknown
-        .as_ref()
-        .filter(|_| facts.record.network.is_none())?;
+    if facts.record.network.is_some() {
+        return None;
+    }
+    let other = facts.recorded.unknown.as_ref()?;
     let name = facts.name();
     if !matches!(
         ip_claims::choose_entry(facts.pool?, name, facts.infra_name(), &facts.recorded),

@@ -25,8 +25,10 @@ impl Needs {
         let is_stopped = vm.state() == PowerState::Stopped;
         let has_to_start = is_stopped && context.machine.metadata.deletion_timestamp.is_none();
         let is_new = context.machine.spec.provider_id.is_none();
-        let placement = context.record.placement.as_ref().filter(|_| is_new);
-        let medium = placement.map(|placement| placement.media_datastore.clone());
+        let medium = match &context.record.placement {
+            Some(placement) if is_new => Some(placement.media_datastore.clone()),
+            _ => None,
+        };
         let disks = vm.disks.into_iter().map(|disk| disk.datastore_urn);
         Self {
             host: (!is_stopped).then_some(vm.host_urn),
@@ -154,9 +156,10 @@ fn without_alternative<'a>(
         (urn, _) => store.urn == urn,
     };
     let candidates = || site.datastores.iter().filter(is_candidate);
-    candidates()
-        .next()
-        .filter(|_| candidates().all(|store| refuses_new(store.health())))
+    if !candidates().all(|store| refuses_new(store.health())) {
+        return None;
+    }
+    candidates().next()
 }
 
 fn without_hosts(needs: &Needs, site: &SiteHealth) -> Option<HeldUpBy> {
@@ -169,9 +172,10 @@ fn without_hosts(needs: &Needs, site: &SiteHealth) -> Option<HeldUpBy> {
             .iter()
             .filter(|host| host.compute_cluster_urn == *urn)
     };
-    let first = hosts()
-        .next()
-        .filter(|_| hosts().all(|host| refuses_new(host.health())))?;
+    if !hosts().all(|host| refuses_new(host.health())) {
+        return None;
+    }
+    let first = hosts().next()?;
     let name = if first.compute_cluster_name.is_empty() {
         urn
     } else {

@@ -77,7 +77,10 @@ pub(super) fn find(
         return Some(Symptom::Stuck);
     }
     // The Node of a deleted machine is expected to stop.
-    let lost_at = node_lost_at(context, now).filter(|_| deleted_for.is_none())?;
+    if deleted_for.is_some() {
+        return None;
+    }
+    let lost_at = node_lost_at(context, now)?;
     Some(if now.duration_since(lost_at) < MANAGER_LAG {
         Symptom::NodeJustLost
     } else {

@@ -280,7 +280,7 @@ impl Fixture {
             json!({"slot": 0, "quantityGB": 40, "datastoreName": "ds"}),
         )];
         let Some(phase) = phase else { return self };
-        let urn = Some("urn:volume").filter(|_| phase != DiskPhase::Creating);
+        let urn = (phase != DiskPhase::Creating).then_some("urn:volume");
         pool.status = Some(from(json!({
             "persistentDiskStatus": [{
                 "ip": "10.0.0.7",
