@@ -117,6 +117,14 @@ impl Explanation {
     }
 }
 
+/// What the causes that were found so far explain, so that it is not reported again.
+struct Explained {
+    /// Reasons for which the site cannot be used. Machines copy them.
+    site_reasons: Vec<String>,
+    /// Names of the Machines that wait for one of the causes.
+    machines: BTreeSet<String>,
+}
+
 /// Finds causes at a point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Explainer<'a> {
@@ -163,28 +171,18 @@ impl Explainer<'_> {
         explanation
     }
 
+    /// Returns the findings of a cluster, in the order of their prerequisites.
     fn findings(&self, view: &ClusterView<'_>) -> Vec<Finding> {
         // The conditions of a paused cluster may be outdated.
         if view.object.data.pointer("/spec/paused") == Some(&true.into()) {
             return vec![self.paused(view)];
         }
-        let mut found = view
-            .infrastructure
-            .map(|object| self.check(object, last_change(object)))
-            .unwrap_or_default();
-        found.retain(is_relevant);
-        let of_site: Vec<_> = found
+        let mut found = self.infrastructure_findings(view);
+        let site_reasons = found
             .iter()
             .filter(|one| !one.is_about_placement())
             .map(|finding| finding.reason.clone())
             .collect();
-        if !of_site.is_empty() {
-            // The placement of VMs cannot be checked while the site cannot be used.
-            found.retain(|finding| !finding.is_about_placement());
-            for finding in &mut found {
-                finding.rank = Rank::Prerequisite;
-            }
-        }
         // Any other finding may rest on a wrong answer of the manager, and its cure may delete what
         // still works.
         if let Some(doubt) = self.doubted_manager(view) {
@@ -192,83 +190,132 @@ impl Explainer<'_> {
             return [found, vec![doubt]].concat();
         }
         let held_up = self.add_site_faults(view, &mut found);
-        let mut explained = held_up.clone();
+        let mut explained = Explained {
+            site_reasons,
+            machines: held_up.clone(),
+        };
         let is_deleting = deleted(view.object).is_some();
-        let needed = view
-            .infrastructure
-            .iter()
-            .chain(&view.pools)
-            .filter(|_| !is_deleting);
-        found.extend(needed.filter_map(|object| self.early_deletion(object)));
-        for pool in &view.pools {
-            let errors = self.disk_errors(pool);
-            let waiting = view
-                .machines()
-                .filter(|machine| !errors.is_empty() && waits_for_disks(machine, pool));
-            let waiting: BTreeSet<_> = waiting.map(|machine| machine.object.name_any()).collect();
-            explained.extend(waiting.clone());
-            // While the site cannot be used, each disk has its own description of that.
-            let is_cause =
-                |error: &Finding| of_site.is_empty() || error.waits_for != Actor::Unknown;
-            found.extend(errors.into_iter().filter(is_cause).map(|error| Finding {
-                machines: waiting.clone(),
-                ..error
-            }));
+        if !is_deleting {
+            let needed = view.infrastructure.iter().chain(&view.pools);
+            found.extend(needed.filter_map(|object| self.early_deletion(object)));
         }
-        if let Some(mut restore) = self.restore(view).filter(|_| !is_deleting) {
+        for pool in &view.pools {
+            found.extend(self.pool_findings(view, pool, &mut explained));
+        }
+        if !is_deleting && let Some(mut restore) = self.restore(view) {
             restore.retain(|finding| finding.machines.is_disjoint(&held_up));
             return [found, restore].concat();
         }
-        if let Some(lost) = self.lost_quorum(view).filter(|_| !is_deleting) {
-            explained.extend(lost.machines.clone());
+        if !is_deleting && let Some(lost) = self.lost_quorum(view) {
+            explained.machines.extend(lost.machines.clone());
             found.push(lost);
         }
         for group in &view.groups {
-            let mut of_group: Vec<Finding> = Vec::new();
-            let mut is_explained = false;
-            // A cluster that is being deleted does not wait for the health of its remaining
-            // machines.
-            let is_relevant =
-                |machine: &&MachineView<'_>| !is_deleting || deleted(machine.object).is_some();
-            for machine in group.machines.iter().filter(is_relevant) {
-                let finding = self.machine(machine);
-                // Machines copy the reason for which the site cannot be used.
-                let is_copy = finding
-                    .as_ref()
-                    .is_some_and(|finding| of_site.contains(&finding.reason));
-                if is_copy || explained.contains(&machine.object.name_any()) {
-                    is_explained = true;
-                } else if let Some(finding) = finding {
-                    add(&mut of_group, finding);
-                }
-            }
-            // Owners summarize what their Machines report.
-            let is_deleted_early =
-                !is_deleting && group.owner.is_some_and(|owner| deleted(owner).is_some());
-            if is_deleted_early || (of_group.is_empty() && !is_explained) {
-                of_group.extend(self.owners(group));
-            }
-            found.extend(of_group);
+            found.extend(self.group_findings(view, group, &explained));
         }
         found.extend(self.rotation(view));
-        if let Some(group) = view
-            .groups
-            .iter()
-            .find(|group| group.is_control_plane && !is_deleting)
-        {
-            let causes = self.control_plane_causes(group);
-            found.retain(|finding| !causes.iter().any(|cause| cause.explains(finding, group)));
-            found.extend(causes);
+        if !is_deleting {
+            self.add_control_plane_causes(view, &mut found);
         }
-        found.extend(
-            self.check(view.object, last_change(view.object))
-                .into_iter()
-                .filter(is_relevant),
-        );
+        found.extend(self.relevant_findings(view.object));
         if !found.iter().any(|finding| finding.state == State::Blocked) {
             found.extend(self.symptoms(view));
         }
         found
+    }
+
+    fn relevant_findings(&self, object: &DynamicObject) -> Vec<Finding> {
+        let mut found = self.check(object, last_change(object));
+        found.retain(is_relevant);
+        found
+    }
+
+    /// Returns why the site cannot be used, or else what is wrong with the placement of VMs.
+    fn infrastructure_findings(&self, view: &ClusterView<'_>) -> Vec<Finding> {
+        let Some(infrastructure) = view.infrastructure else {
+            return Vec::new();
+        };
+        let mut found = self.relevant_findings(infrastructure);
+        if !found.iter().all(Finding::is_about_placement) {
+            // The placement of VMs cannot be checked while the site cannot be used.
+            found.retain(|finding| !finding.is_about_placement());
+            for finding in &mut found {
+                finding.rank = Rank::Prerequisite;
+            }
+        }
+        found
+    }
+
+    /// Returns the errors of a pool's disks, which explain the Machines that wait for disks.
+    fn pool_findings(
+        &self,
+        view: &ClusterView<'_>,
+        pool: &DynamicObject,
+        explained: &mut Explained,
+    ) -> Vec<Finding> {
+        let mut errors = self.disk_errors(pool);
+        if errors.is_empty() {
+            return errors;
+        }
+        let waiting: BTreeSet<_> = view
+            .machines()
+            .filter(|machine| waits_for_disks(machine, pool))
+            .map(|machine| machine.object.name_any())
+            .collect();
+        // While the site cannot be used, each disk has its own description of that.
+        if !explained.site_reasons.is_empty() {
+            errors.retain(|error| error.waits_for != Actor::Unknown);
+        }
+        for error in &mut errors {
+            error.machines = waiting.clone();
+        }
+        explained.machines.extend(waiting);
+        errors
+    }
+
+    /// Returns what the Machines of a group or their owners report, and no earlier cause explains.
+    fn group_findings(
+        &self,
+        view: &ClusterView<'_>,
+        group: &Group<'_>,
+        explained: &Explained,
+    ) -> Vec<Finding> {
+        let is_deleting = deleted(view.object).is_some();
+        let mut found = Vec::new();
+        let mut is_explained = false;
+        for machine in &group.machines {
+            // A cluster that is being deleted does not wait for the health of its remaining
+            // machines.
+            if is_deleting && deleted(machine.object).is_none() {
+                continue;
+            }
+            let finding = self.machine(machine);
+            let is_copy = finding
+                .as_ref()
+                .is_some_and(|finding| explained.site_reasons.contains(&finding.reason));
+            if is_copy || explained.machines.contains(&machine.object.name_any()) {
+                is_explained = true;
+            } else if let Some(finding) = finding {
+                add(&mut found, finding);
+            }
+        }
+        // Owners summarize what their Machines report.
+        let is_deleted_early =
+            !is_deleting && group.owner.is_some_and(|owner| deleted(owner).is_some());
+        if is_deleted_early || (found.is_empty() && !is_explained) {
+            found.extend(self.owners(group));
+        }
+        found
+    }
+
+    /// Adds why the control plane cannot continue, in place of the findings that this explains.
+    fn add_control_plane_causes(&self, view: &ClusterView<'_>, found: &mut Vec<Finding>) {
+        let Some(group) = view.groups.iter().find(|group| group.is_control_plane) else {
+            return;
+        };
+        let causes = self.control_plane_causes(group);
+        found.retain(|finding| !causes.iter().any(|cause| cause.explains(finding, group)));
+        found.extend(causes);
     }
 
     /// Reports a paused Cluster, also before core Cluster API has set its condition.
