@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     data::Purpose,
-    problem::{Reason, Result},
+    problem::{Problem, Reason, Result},
     schedule::{self, Inventory},
     store::{Store, time_of},
 };
@@ -42,6 +42,12 @@ const NETWORK_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 struct SnapshotReconciler {
     context: Arc<Context>,
     backoff: Backoff,
+}
+
+/// Outcome of the deletion of expired snapshots. Its failure prevents no new snapshot.
+enum Pruning {
+    Done,
+    Failed(Problem),
 }
 
 pub fn register(manager: &mut Manager, context: &Arc<Context>) {
@@ -158,7 +164,7 @@ impl SnapshotReconciler {
         let next = |newest| schedule::next_snapshot(&cluster, backup.interval(), newest, &requests);
         context.discard_unused_data()?;
         // A store that refuses deletions still gets snapshots, and a full one gets room first.
-        let mut pruned = self.refresh(backup, &store, snapshots).await?;
+        let mut pruning = self.refresh(backup, &store, snapshots).await?;
         // Another snapshot cures a damaged file or a replaced key, but no other defect.
         let newest = snapshots
             .first()
@@ -185,7 +191,7 @@ impl SnapshotReconciler {
                     .await?
                     .time
                     .0;
-                pruned = self.refresh(backup, &store, snapshots).await?;
+                pruning = self.refresh(backup, &store, snapshots).await?;
                 // Without the backoff, a store that changes each file would get snapshots without a
                 // pause.
                 if snapshots.iter().any(|listed| {
@@ -203,7 +209,10 @@ impl SnapshotReconciler {
                     .record(backup, context.clock.monotonic(), taken)?,
             );
         }
-        pruned.map(|()| next(newest))
+        match pruning {
+            Pruning::Done => Ok(next(newest)),
+            Pruning::Failed(problem) => Err(problem),
+        }
     }
 
     /// Fails while a new cluster lacks its network plugin, which nothing would install again after
@@ -229,13 +238,13 @@ impl SnapshotReconciler {
         Ok(())
     }
 
-    /// Deletes expired snapshots, and lists the others. The inner result is that of the deletions.
+    /// Deletes expired snapshots, and lists the others.
     async fn refresh(
         &self,
         backup: &EtcdBackup,
         store: &Store,
         snapshots: &mut Vec<Snapshot>,
-    ) -> Result<Result<()>> {
+    ) -> Result<Pruning> {
         let context = &self.context;
         let history = store.history().await?;
         let mut inventory = Inventory::default();
@@ -281,13 +290,13 @@ impl SnapshotReconciler {
             &protected,
             context.clock.now(),
         );
-        let mut pruned = Ok(());
+        let mut pruning = Pruning::Done;
         if let Some(damaged) = restores
             .iter()
             .find(|restore| restore.unreadable_record().is_some())
         {
             expired.clear();
-            pruned = Err(Reason::InvalidSettings.because(format!(
+            pruning = Pruning::Failed(Reason::InvalidSettings.because(format!(
                 "No snapshot expires while a record of EtcdRestore {} cannot be read: correct or \
                  delete that object",
                 damaged.name_any()
@@ -299,14 +308,14 @@ impl SnapshotReconciler {
         {
             match store.delete(time).await {
                 Ok(()) => _ = listed.remove(&time),
-                Err(problem) => pruned = Err(problem),
+                Err(problem) => pruning = Pruning::Failed(problem),
             }
         }
         let version = context
             .version_of(backup)
             .and_then(|text| text.parse::<Version>().ok());
         *snapshots = for_status(listed.into_values().rev().collect(), version.as_ref());
-        Ok(pruned)
+        Ok(pruning)
     }
 }
 

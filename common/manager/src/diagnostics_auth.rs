@@ -40,6 +40,13 @@ struct CachedResult {
     result: Result<(), StatusCode>,
 }
 
+/// What the API server has decided about a request.
+enum Verdict {
+    Allowed,
+    Unauthenticated,
+    Forbidden,
+}
+
 impl DiagnosticsAuth {
     pub(crate) fn new(client: Client, clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -76,13 +83,13 @@ impl DiagnosticsAuth {
             return result;
         }
         // Failed reviews are not cached.
-        let result = match tokio::time::timeout(
+        let verdict = match tokio::time::timeout(
             REVIEW_TIMEOUT * 2,
             self.review(method, path, token),
         )
         .await
         {
-            Ok(Ok(result)) => result,
+            Ok(Ok(verdict)) => verdict,
             Ok(Err(error)) => {
                 tracing::warn!(
                     error = with_cause(&error),
@@ -91,6 +98,11 @@ impl DiagnosticsAuth {
                 return Err(StatusCode::SERVICE_UNAVAILABLE);
             }
             Err(_) => return Err(StatusCode::SERVICE_UNAVAILABLE),
+        };
+        let result = match verdict {
+            Verdict::Allowed => Ok(()),
+            Verdict::Unauthenticated => Err(StatusCode::UNAUTHORIZED),
+            Verdict::Forbidden => Err(StatusCode::FORBIDDEN),
         };
         let ttl = if result.is_ok() {
             ACCEPTED_TTL
@@ -108,9 +120,9 @@ impl DiagnosticsAuth {
         method: &Method,
         path: &str,
         token: &str,
-    ) -> Result<Result<(), StatusCode>, kube::Error> {
+    ) -> Result<Verdict, kube::Error> {
         let Some(user) = self.user(token).await? else {
-            return Ok(Err(StatusCode::UNAUTHORIZED));
+            return Ok(Verdict::Unauthenticated);
         };
         let spec = SubjectAccessReviewSpec {
             user: user.username,
@@ -134,9 +146,9 @@ impl DiagnosticsAuth {
             .status
             .is_some_and(|status| status.allowed && status.denied != Some(true));
         Ok(if allowed {
-            Ok(())
+            Verdict::Allowed
         } else {
-            Err(StatusCode::FORBIDDEN)
+            Verdict::Forbidden
         })
     }
 

@@ -58,13 +58,17 @@ pub async fn read(
     upgrade: Option<Minor>,
     open: &mut Option<OpenEtcd>,
 ) -> Result<WorkloadState, Error> {
-    let (nodes, pods_read) = tokio::join!(
+    let reads = tokio::join!(
         with_timeout(read_nodes(client, machines)),
         with_timeout(static_pods::list(client.client()))
     );
+    let (nodes, pods_read) = match reads {
+        (Err(error), _) | (_, Err(error)) if error.is_unreachable() => return Err(error),
+        answers => answers,
+    };
     let mut workload = WorkloadState {
-        nodes: split_refusal(nodes)?,
-        pods: split_refusal(pods_read)?,
+        nodes: nodes.map_err(|refusal| refusal.to_string()),
+        pods: pods_read.map_err(|refusal| refusal.to_string()),
         etcd: EtcdState::External,
     };
     workload.etcd = match access {
@@ -112,15 +116,6 @@ async fn read_member_versions(
                 .unwrap_or_default();
         });
     join_all(reads).await;
-}
-
-/// Converts refusals by the API server to text. Only an unreachable API server remains an error.
-fn split_refusal<T>(read: Result<T, Error>) -> Result<Result<T, String>, Error> {
-    match read {
-        Ok(found) => Ok(Ok(found)),
-        Err(error) if error.is_unreachable() => Err(error),
-        Err(error) => Ok(Err(error.to_string())),
-    }
 }
 
 async fn read_nodes(

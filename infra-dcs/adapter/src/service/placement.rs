@@ -120,7 +120,7 @@ pub(super) async fn resolve(
             let urn = take(
                 datastores::select(wanted, &mut known, &session.datastore_ranking),
                 &mut placement.unresolved,
-            );
+            )?;
             let warning = shown
                 .iter()
                 .find(|store| store.urn == urn)
@@ -143,7 +143,7 @@ async fn resolve_names(
     let mut home = String::new();
     let mut home_port_group = None;
     let template = request.template.unwrap_or_default();
-    match template_of(session, &template.name, &template.urn).await? {
+    match template_of(session, &template.name, &template.urn).await {
         Ok(vm) => {
             home = vm.cluster_urn.clone().unwrap_or_default();
             let primary = vm
@@ -165,7 +165,8 @@ async fn resolve_names(
             }
             placement.template = Some(describe(vm));
         }
-        Err(unresolved) => placement.unresolved.push(unresolved),
+        Err(LookupError::Unresolved(unresolved)) => placement.unresolved.push(unresolved),
+        Err(LookupError::Failed(error)) => return Err(error),
     }
     let selects_cluster = request.compute_cluster.is_some();
     placement.compute_cluster_urn = match request.compute_cluster {
@@ -180,19 +181,19 @@ async fn resolve_names(
                 )
                 .await?;
             let found = exactly(ObjectKind::ComputeCluster, &reference.name, listed.clusters);
-            take(found, &mut placement.unresolved)
+            take(found, &mut placement.unresolved)?
         }
     };
     placement.folder_urn = match request.folder {
         None => String::new(),
         Some(reference) if !reference.urn.is_empty() => reference.urn,
         Some(reference) => take(
-            folder(session, &reference.name).await?,
+            folder(session, &reference.name).await,
             &mut placement.unresolved,
-        ),
+        )?,
     };
     for network in &request.networks {
-        let mut found = port_group(session, network, home_port_group.as_deref()).await?;
+        let mut found = port_group(session, network, home_port_group.as_deref()).await;
         if selects_cluster
             && let Ok(urn) = &found
             && !is_connected(session, urn, &placement.compute_cluster_urn).await
@@ -206,14 +207,9 @@ async fn resolve_names(
                 "port group {name} is not available in the target compute cluster; add the hosts \
                  of the compute cluster to the distributed switch, or select another port group"
             );
-            found = Err(missing(
-                ObjectKind::PortGroup,
-                name,
-                Reason::NotFound,
-                message,
-            ));
+            found = Err(missing(ObjectKind::PortGroup, name, Reason::NotFound, message).into());
         }
-        let urn = take(found, &mut placement.unresolved);
+        let urn = take(found, &mut placement.unresolved)?;
         placement.port_group_urns.push(urn);
     }
     Ok(placement)
@@ -221,16 +217,43 @@ async fn resolve_names(
 
 pub(super) type Found = Result<String, Unresolved>;
 
-fn take(found: Found, unresolved: &mut Vec<Unresolved>) -> String {
-    found.unwrap_or_else(|missing| {
-        if !unresolved
-            .iter()
-            .any(|known| known.kind == missing.kind && known.name == missing.name)
-        {
-            unresolved.push(missing);
-        }
-        String::new()
-    })
+/// Why a name has no URN.
+enum LookupError {
+    /// The site has no single, usable object with this name.
+    Unresolved(Unresolved),
+    /// The site could not be read.
+    Failed(MachineError),
+}
+
+impl From<Unresolved> for LookupError {
+    fn from(unresolved: Unresolved) -> Self {
+        Self::Unresolved(unresolved)
+    }
+}
+
+impl From<MachineError> for LookupError {
+    fn from(error: MachineError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// Returns the URN that was found. An unresolved name is added to the list, and has an empty URN.
+fn take(
+    found: Result<String, impl Into<LookupError>>,
+    unresolved: &mut Vec<Unresolved>,
+) -> Result<String, MachineError> {
+    let missing = match found.map_err(Into::into) {
+        Ok(urn) => return Ok(urn),
+        Err(LookupError::Failed(error)) => return Err(error),
+        Err(LookupError::Unresolved(missing)) => missing,
+    };
+    if !unresolved
+        .iter()
+        .any(|known| known.kind == missing.kind && known.name == missing.name)
+    {
+        unresolved.push(missing);
+    }
+    Ok(String::new())
 }
 
 pub(super) fn missing(
@@ -269,11 +292,7 @@ fn exactly(kind: ObjectKind, name: &str, found: Vec<wire::NamedObject>) -> Found
     }
 }
 
-async fn template_of(
-    session: &Session,
-    name: &str,
-    urn: &str,
-) -> Result<Result<wire::Vm, Unresolved>, MachineError> {
+async fn template_of(session: &Session, name: &str, urn: &str) -> Result<wire::Vm, LookupError> {
     let kind = ObjectKind::VmTemplate;
     let urn = if urn.is_empty() {
         let path = format!("{}/vms", session.site_path);
@@ -281,10 +300,7 @@ async fn template_of(
             .vrm
             .list_stable(&path, &template_filter(name), "vms")
             .await?;
-        match exactly(kind, name, found) {
-            Ok(urn) => urn,
-            Err(unresolved) => return Ok(Err(unresolved)),
-        }
+        exactly(kind, name, found)?
     } else {
         urn.to_owned()
     };
@@ -293,20 +309,16 @@ async fn template_of(
         .get_stable::<wire::Vm>(&path_of(&urn)?, &[])
         .await
     {
-        Ok(vm) if vm.is_template == Some(true) => Ok(Ok(vm)),
-        Ok(_) => Ok(Err(missing(
-            kind,
-            name,
-            Reason::Invalid,
-            format!("{name} is a virtual machine, not a template"),
-        ))),
-        Err(error) if error.reason == Reason::NotFound => Ok(Err(missing(
-            kind,
-            name,
-            Reason::NotFound,
-            format!("{kind} {name} does not exist at the site"),
-        ))),
-        Err(error) => Err(error),
+        Ok(vm) if vm.is_template == Some(true) => Ok(vm),
+        Ok(_) => {
+            let message = format!("{name} is a virtual machine, not a template");
+            Err(missing(kind, name, Reason::Invalid, message).into())
+        }
+        Err(error) if error.reason == Reason::NotFound => {
+            let message = format!("{kind} {name} does not exist at the site");
+            Err(missing(kind, name, Reason::NotFound, message).into())
+        }
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -341,16 +353,16 @@ fn architecture(word: &str) -> &'static str {
 }
 
 /// Returns the URN of a VM folder. `a/b` names folder `b` in folder `a`.
-async fn folder(session: &Session, name: &str) -> Result<Found, MachineError> {
+async fn folder(session: &Session, name: &str) -> Result<String, LookupError> {
     let mut parent = format!("urn:sites:{}", session.site);
     for part in name.split('/') {
         let found = inventory::folders(session, &parent).await?;
         match exactly(ObjectKind::Folder, part, found) {
             Ok(urn) => parent = urn,
-            Err(unresolved) if part == name => return Ok(Err(unresolved)),
+            Err(unresolved) if part == name => return Err(unresolved.into()),
             Err(unresolved) => {
                 let message = format!("folder {name}: {}", unresolved.message);
-                return Ok(Err(Unresolved {
+                return Err(LookupError::Unresolved(Unresolved {
                     name: name.to_owned(),
                     message,
                     ..unresolved
@@ -358,7 +370,7 @@ async fn folder(session: &Session, name: &str) -> Result<Found, MachineError> {
             }
         }
     }
-    Ok(Ok(parent))
+    Ok(parent)
 }
 
 /// Returns the URN of a port group. A name without a switch must be unique at the site. Without a
@@ -367,20 +379,20 @@ async fn port_group(
     session: &Session,
     wanted: &NetworkReference,
     of_template: Option<&str>,
-) -> Result<Found, MachineError> {
+) -> Result<String, LookupError> {
     let NetworkReference {
         switch_name,
         port_group_name,
         port_group_urn,
     } = wanted;
     if !port_group_urn.is_empty() {
-        return Ok(Ok(port_group_urn.clone()));
+        return Ok(port_group_urn.clone());
     }
     if port_group_name.is_empty() {
         let message = "a NIC names no port group, and the VM template has none; set portGroupName";
-        return Ok(of_template
+        return of_template
             .map(str::to_owned)
-            .ok_or_else(|| missing(ObjectKind::PortGroup, "", Reason::NotFound, message)));
+            .ok_or_else(|| missing(ObjectKind::PortGroup, "", Reason::NotFound, message).into());
     }
     let path = format!("{}/dvswitchs", session.site_path);
     let switches = if switch_name.is_empty() {
@@ -395,10 +407,7 @@ async fn port_group(
             .vrm
             .get_stable(&path, &name_filter("name", switch_name))
             .await?;
-        match exactly(ObjectKind::Switch, switch_name, listed.dv_switchs) {
-            Ok(urn) => vec![urn],
-            Err(unresolved) => return Ok(Err(unresolved)),
-        }
+        vec![exactly(ObjectKind::Switch, switch_name, listed.dv_switchs)?]
     };
     let mut groups: Vec<wire::NamedObject> = Vec::new();
     for switch in switches {
@@ -414,21 +423,19 @@ async fn port_group(
                 .await?,
         );
     }
-    Ok(
-        exactly(ObjectKind::PortGroup, port_group_name, groups).map_err(|unresolved| {
-            let cure = match unresolved.reason() {
-                Reason::Ambiguous => "; set dvSwitchName".to_owned(),
-                _ if !switch_name.is_empty() => {
-                    format!(" on switch {switch_name}; correct portGroupName or dvSwitchName")
-                }
-                _ => String::new(),
-            };
-            Unresolved {
-                message: format!("{}{cure}", unresolved.message),
-                ..unresolved
+    exactly(ObjectKind::PortGroup, port_group_name, groups).map_err(|unresolved| {
+        let cure = match unresolved.reason() {
+            Reason::Ambiguous => "; set dvSwitchName".to_owned(),
+            _ if !switch_name.is_empty() => {
+                format!(" on switch {switch_name}; correct portGroupName or dvSwitchName")
             }
-        }),
-    )
+            _ => String::new(),
+        };
+        LookupError::Unresolved(Unresolved {
+            message: format!("{}{cure}", unresolved.message),
+            ..unresolved
+        })
+    })
 }
 
 /// Returns whether the switch of a port group has hosts of a compute cluster. If the site does not

@@ -12,6 +12,7 @@ pub mod limits;
 pub mod placement;
 mod queries;
 pub mod request;
+mod step_error;
 
 use std::{
     collections::HashMap,
@@ -32,7 +33,7 @@ use dcs_proto::{
     },
 };
 use hyper_util::rt::TokioIo;
-use manager::{ObjectKey, ReconcileError, secrets::SecretCache};
+use manager::{ObjectKey, secrets::SecretCache};
 use parking_lot::Mutex;
 use tokio::{net::UnixStream, sync::Mutex as AsyncMutex, task::JoinSet, time::Instant};
 use tonic::{
@@ -47,6 +48,7 @@ use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 use circuit_breaker::CircuitBreaker;
 pub use fair_reconciler::{DeferredEnqueuer, FairReconciler};
 pub use identities::{Access, AccessError, Identities, Takeovers};
+pub use step_error::StepError;
 
 use crate::api::{DCSCluster, DCSClusterIdentity};
 
@@ -250,14 +252,11 @@ impl Sites {
         infra: &DCSCluster,
         secrets: &SecretCache,
         purpose: Purpose,
-    ) -> Result<Result<Site, AccessError>, ReconcileError> {
+    ) -> Result<Site, StepError<AccessError>> {
         let Access {
             secret: key,
             identity,
-        } = match self.identities.access(infra) {
-            Ok(access) => access,
-            Err(error) => return Ok(Err(error)),
-        };
+        } = self.identities.access(infra).map_err(StepError::Blocked)?;
         let age = if purpose == Purpose::Read && credentials::is_accepted(infra) {
             ACCEPTED_LOGIN_AGE
         } else {
@@ -269,18 +268,19 @@ impl Sites {
             } else {
                 key.name
             };
-            return Ok(Err(CredentialsError::NotFound(name).into()));
+            return Err(StepError::Blocked(CredentialsError::NotFound(name).into()));
         };
         let credentials = match &identity {
             Some(identity) => credentials::for_identity(&secret, identity),
             None => credentials::for_cluster(&secret, infra),
         };
-        let site = |credentials| Site {
+        let credentials =
+            credentials.map_err(|error| StepError::Blocked(AccessError::from(error)))?;
+        Ok(Site {
             secret: Some((secrets.clone(), key)),
             identity,
             ..self.site(credentials)
-        };
-        Ok(credentials.map(site).map_err(AccessError::from))
+        })
     }
 
     /// Returns the site for a login.

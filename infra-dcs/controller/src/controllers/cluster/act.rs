@@ -21,7 +21,7 @@ use crate::{
     },
     controllers::secrets::PROTECTED,
     records::rules::{Role, RuleKey, TAKEN_OVER, control_plane_rule, default_name},
-    site::{Site, credentials::LoginBackoff},
+    site::{Site, StepError, credentials::LoginBackoff},
 };
 
 /// Names of all effects of this controller, for crash tests.
@@ -235,7 +235,7 @@ impl ClusterReconciler {
         site: &Site,
         key: &RuleKey,
         machine_urns: BTreeSet<String>,
-    ) -> Result<Result<v1::ExclusionRule, MachineError>, ReconcileError> {
+    ) -> Result<v1::ExclusionRule, StepError<MachineError>> {
         let desired = v1::PutExclusionRuleRequest {
             session: String::new(),
             compute_cluster_urn: key.compute_cluster.clone(),
@@ -250,7 +250,7 @@ impl ClusterReconciler {
             };
             async move { client.put_exclusion_rule(request).await }
         });
-        Ok(fault::around("cluster-put-rule", call).await)
+        Ok(fault::around("cluster-put-rule", call).await?)
     }
 
     /// Deletes all DRS rules of a role but `desired`, and updates the annotation.
@@ -260,7 +260,7 @@ impl ClusterReconciler {
         site: &Site,
         role: Role,
         desired: &BTreeSet<RuleKey>,
-    ) -> Result<Result<(), MachineError>, ReconcileError> {
+    ) -> Result<(), StepError<MachineError>> {
         let known = role.known(&context.infra);
         let mut recorded = role.recorded(&context.infra);
         // Record rules before they are created.
@@ -289,14 +289,14 @@ impl ClusterReconciler {
             match deleted.await {
                 // The annotation was copied or forged.
                 Err(error) if error.is_about(FOREIGN_MACHINE) => {}
-                Err(error) if error.reason != Reason::NotFound => return Ok(Err(error)),
+                Err(error) if error.reason != Reason::NotFound => return Err(error.into()),
                 _ => {}
             }
         }
         if recorded != *desired {
             self.record_rules(context, role, desired).await?;
         }
-        Ok(Ok(()))
+        Ok(())
     }
 
     /// Only this controller writes the annotation, so conflicts with other changes of the object

@@ -197,11 +197,11 @@ impl ClusterReconciler {
                     .await?;
                 return Ok(Outcome::Requeue(retry_after));
             };
-            if let Err((failed, delay)) = self
+            if let reconcile_rules::RuleChange::Refused { condition, delay } = self
                 .apply_rules(context, &site, role, &rule::Rules::new())
                 .await?
             {
-                self.update_status(context, vec![failed], current_state(context))
+                self.update_status(context, vec![condition], current_state(context))
                     .await?;
                 return Ok(Outcome::Requeue(delay.min(MISSING)));
             }

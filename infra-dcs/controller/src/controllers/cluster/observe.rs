@@ -19,7 +19,7 @@ use super::{ClusterContext, ClusterReconciler, decide::LoginResult, rule};
 use crate::{
     api::{DCSCluster, cluster::ControlPlaneHAMember},
     records::{machine::owns, management, rules::RuleKey},
-    site::{Purpose, Site, Takeovers, credentials::describe_secret},
+    site::{Purpose, Site, StepError, Takeovers, credentials::describe_secret},
 };
 
 impl ClusterReconciler {
@@ -151,10 +151,13 @@ impl ClusterReconciler {
         let site = match self
             .sites
             .of_cluster(&context.infra, &self.secrets, Purpose::Change)
-            .await?
+            .await
         {
             Ok(site) => site,
-            Err(error) => return Ok((LoginResult::InvalidCredentials(error), None)),
+            Err(StepError::Blocked(error)) => {
+                return Ok((LoginResult::InvalidCredentials(error), None));
+            }
+            Err(StepError::Failed(error)) => return Err(error),
         };
         let result = match site.properties().await {
             Ok(properties) => LoginResult::Accepted(properties),

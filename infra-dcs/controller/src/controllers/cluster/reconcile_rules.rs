@@ -20,7 +20,7 @@ use crate::{
         recent_calls::Delayed,
         rules::{Role, current_status},
     },
-    site::Site,
+    site::{Site, StepError},
 };
 
 impl ClusterReconciler {
@@ -65,8 +65,8 @@ impl ClusterReconciler {
             .filter(|(_, members)| members.len() > 1)
             .collect();
         let indexes = match self.apply_rules(context, site, role, &rules).await? {
-            Ok(indexes) => indexes,
-            Err((condition, delay)) => {
+            RuleChange::Applied { indexes } => indexes,
+            RuleChange::Refused { condition, delay } => {
                 let status = current_status(&context.infra);
                 return Ok(RuleOutcome {
                     status,
@@ -98,28 +98,28 @@ impl ClusterReconciler {
         })
     }
 
-    /// Changes the rules at the site, unless the same change has just failed. Returns their
-    /// indexes, or the condition that reports the failure and the delay before the next attempt.
+    /// Changes the rules at the site, unless the same change has just failed.
     pub(super) async fn apply_rules(
         &self,
         context: &ClusterContext,
         site: &Site,
         role: Role,
         rules: &Rules,
-    ) -> Result<Result<Vec<i64>, (ConditionUpdate, Duration)>, ReconcileError> {
+    ) -> Result<RuleChange, ReconcileError> {
         let calls = &self.caches.recent_calls;
         let object = context.key.with_name(format!("{}/rules", context.key.name));
         let change = format!("{role:?} {rules:?}");
         if let Some(Delayed {
             delay,
-            refusal: Some(refusal),
+            refusal: Some(condition),
         }) = calls.delay(&object, &change, self.clock.now())
         {
-            return Ok(Err((refusal, delay)));
+            return Ok(RuleChange::Refused { condition, delay });
         }
-        let error = match self.change_rules(context, site, role, rules).await? {
-            Ok(indexes) => return Ok(Ok(indexes)),
-            Err(error) => error,
+        let error = match self.change_rules(context, site, role, rules).await {
+            Ok(indexes) => return Ok(RuleChange::Applied { indexes }),
+            Err(StepError::Blocked(error)) => error,
+            Err(StepError::Failed(error)) => return Err(error),
         };
         let condition = role.failed(&error);
         if matches!(
@@ -129,7 +129,10 @@ impl ClusterReconciler {
             self.repeat_as_event(context, &condition).await;
         }
         calls.insert(&object, &change, Some(condition.clone()), self.clock.now());
-        Ok(Err((condition, RETRY_DELAY)))
+        Ok(RuleChange::Refused {
+            condition,
+            delay: RETRY_DELAY,
+        })
     }
 
     /// Deletes rules that are not needed, and creates or corrects the others. Returns their indexes
@@ -140,13 +143,9 @@ impl ClusterReconciler {
         site: &Site,
         role: Role,
         rules: &Rules,
-    ) -> Result<Result<Vec<i64>, MachineError>, ReconcileError> {
-        if let Err(error) = self
-            .delete_rules_except(context, site, role, &rules.keys().cloned().collect())
-            .await?
-        {
-            return Ok(Err(error));
-        }
+    ) -> Result<Vec<i64>, StepError<MachineError>> {
+        self.delete_rules_except(context, site, role, &rules.keys().cloned().collect())
+            .await?;
         let mut indexes = Vec::new();
         let owner = self.owner_mark(context).await?;
         for (key, members) in rules {
@@ -154,37 +153,20 @@ impl ClusterReconciler {
                 .iter()
                 .filter_map(|member| member.vm_urn.clone())
                 .collect();
-            let rule = match site
+            let present = site
                 .find_exclusion_rule(&key.compute_cluster, &key.name, &owner)
-                .await
-            {
-                Ok(Some(rule))
-                    if urns
-                        .iter()
-                        .eq(&BTreeSet::from_iter(rule.machine_urns.clone())) =>
-                {
-                    Ok(rule)
+                .await?;
+            if let Some(rule) = present {
+                if urns == BTreeSet::from_iter(rule.machine_urns) {
+                    indexes.push(rule.index);
+                    continue;
                 }
-                Ok(present) => {
-                    let checked = async {
-                        if present.is_some() {
-                            self.check_rule(context, site, key, &owner).await?;
-                        }
-                        self.check_members(context, site, &urns).await
-                    };
-                    match checked.await {
-                        Ok(()) => self.put_rule(context, site, key, urns).await?,
-                        Err(error) => Err(error),
-                    }
-                }
-                Err(error) => Err(error),
-            };
-            match rule {
-                Ok(rule) => indexes.push(rule.index),
-                Err(error) => return Ok(Err(error)),
+                self.check_rule(context, site, key, &owner).await?;
             }
+            self.check_members(context, site, &urns).await?;
+            indexes.push(self.put_rule(context, site, key, urns).await?.index);
         }
-        Ok(Ok(indexes))
+        Ok(indexes)
     }
 
     /// Checks whether the members of each rule run on different hosts. Returns the condition and
@@ -216,6 +198,17 @@ impl ClusterReconciler {
             Some(placement_poll_interval(reported, self.clock.now())),
         )
     }
+}
+
+/// Outcome of a change of the rules at the site.
+pub(super) enum RuleChange {
+    /// The site has the rules, with these indexes.
+    Applied { indexes: Vec<i64> },
+    /// The condition reports why the change has failed. The next attempt follows after the delay.
+    Refused {
+        condition: ConditionUpdate,
+        delay: Duration,
+    },
 }
 
 /// Result of reconciling the rules of a role.

@@ -181,7 +181,13 @@ impl DiskReconciler {
             let permitted = limits::check(site, &pool, disk, call)
                 .and_then(|()| limits::reserve(&self.quota, disk, call, self.clock.now()));
             let answer = match permitted {
-                Ok(()) => self.call(site, disk, call).await?,
+                Ok(()) => {
+                    let owner = v1::Owner {
+                        management_cluster: self.management.uid().await?,
+                        ..disk.mark.clone()
+                    };
+                    self.call(site, disk, call, owner).await
+                }
                 Err(refusal) => Err(refusal),
             };
             let CallId {
@@ -218,12 +224,8 @@ impl DiskReconciler {
         Ok(after)
     }
 
-    async fn call(&self, site: &Site, disk: &Disk, call: &Call) -> Result<Answer, ReconcileError> {
-        let owner = v1::Owner {
-            management_cluster: self.management.uid().await?,
-            ..disk.mark.clone()
-        };
-        Ok(match call {
+    async fn call(&self, site: &Site, disk: &Disk, call: &Call, owner: v1::Owner) -> Answer {
+        match call {
             Call::Create => self.create(site, disk, owner).await,
             Call::Adopt(urn) => {
                 let desired = v1::AdoptVolumeRequest {
@@ -302,7 +304,7 @@ impl DiskReconciler {
                 });
                 fault::around("disks-delete", deleted).await
             }
-        })
+        }
     }
 
     /// Creates a volume on a datastore that is visible to the VM of the machine.

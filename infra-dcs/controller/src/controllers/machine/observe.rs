@@ -26,7 +26,7 @@ use crate::{
         ip_claims::{self, RecordedAddresses},
         machine::{MachineRecord, vm_name},
     },
-    site::{Purpose, Site},
+    site::{Purpose, Site, StepError},
 };
 
 impl MachineReconciler {
@@ -209,10 +209,11 @@ impl MachineReconciler {
             facts.boot_digest = Reading::Known(self.boot_digest(context).await?);
             return Ok(());
         }
-        let site = self
-            .site(context, Purpose::Read)
-            .await?
-            .map_err(|blocked| ReadError::Unavailable(blocked.condition));
+        let site = match self.site(context, Purpose::Read).await {
+            Ok(site) => Ok(site),
+            Err(StepError::Blocked(blocked)) => Err(ReadError::Unavailable(blocked.condition)),
+            Err(StepError::Failed(error)) => return Err(error),
+        };
         match fact {
             Fact::Vm => {
                 facts.vm = read(&site, async |site| site.find_vm(&context.vm_urn()).await)
@@ -289,17 +290,17 @@ impl MachineReconciler {
         &self,
         context: &MachineContext,
         purpose: Purpose,
-    ) -> Result<Result<Site, Blocked>, ReconcileError> {
+    ) -> Result<Site, StepError<Blocked>> {
         let Some(infra) = context.infra.as_deref() else {
             let message = "the DCSCluster of the machine does not exist";
-            return Ok(Err(blocked(
+            return Err(StepError::Blocked(blocked(
                 condition_types::PROVISIONED,
                 MachineReason::DCSClusterNotFound,
                 message,
             )));
         };
-        let site = self.sites.of_cluster(infra, &self.secrets, purpose).await?;
-        Ok(site.map_err(|error| blocked_by_access(&error)))
+        let site = self.sites.of_cluster(infra, &self.secrets, purpose).await;
+        site.map_err(|error| error.map_blocked(|refusal| blocked_by_access(&refusal)))
     }
 }
 

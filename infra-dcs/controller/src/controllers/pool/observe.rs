@@ -7,6 +7,7 @@ use super::PoolReconciler;
 use crate::{
     api::{DCSIpHostnamePool, DCSMachine},
     records::ip_claims::IpClaim,
+    site::StepError,
 };
 
 /// Remains of a machine that was deleted without releasing its entry.
@@ -48,10 +49,11 @@ impl PoolReconciler {
         let Some(infra) = cluster.and_then(|cluster| self.caches.infra_of_cluster(&cluster)) else {
             return Ok(Remains::Vm);
         };
-        Ok(match self.disks.has_vm(&infra, &claim.vm).await? {
+        Ok(match self.disks.has_vm(&infra, &claim.vm).await {
             Ok(true) => Remains::Vm,
             Ok(false) => Remains::Nothing,
-            Err(error) => {
+            Err(StepError::Failed(error)) => return Err(error),
+            Err(StepError::Blocked(error)) => {
                 tracing::debug!(
                     %error,
                     vm = claim.vm,

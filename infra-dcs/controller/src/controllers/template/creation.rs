@@ -23,7 +23,7 @@ use crate::{
         condition_types::CREDENTIALS, pool::PoolEntry,
     },
     caches::Domains,
-    site::{Purpose, Site, placement::NewVm},
+    site::{Purpose, Site, StepError, placement::NewVm},
 };
 
 type Verdict = Result<(), Problem<TemplateReason>>;
@@ -83,10 +83,11 @@ impl TemplateReconciler {
         let site = match self
             .sites
             .of_cluster(&infra, &self.secrets, Purpose::Read)
-            .await?
+            .await
         {
             Ok(site) => site,
-            Err(error) => {
+            Err(StepError::Failed(error)) => return Err(error),
+            Err(StepError::Blocked(error)) => {
                 return Ok(vec![Err(Problem::new(
                     TemplateReason::LoginRefused,
                     error.to_string(),

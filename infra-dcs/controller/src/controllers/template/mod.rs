@@ -34,7 +34,7 @@ use crate::{
     },
     caches::Caches,
     controllers::{STATUS_DELAY, owners},
-    site::{Purpose, Sites, credentials::is_accepted, request::template},
+    site::{Purpose, Sites, StepError, credentials::is_accepted, request::template},
 };
 
 /// Names of all effects of this controller, for crash tests.
@@ -103,12 +103,14 @@ impl TemplateReconciler {
         infra: &DCSCluster,
     ) -> Result<(VmTemplate, Option<Duration>), ReconcileError> {
         let unavailable = (VmTemplate::default(), Some(RETRY_DELAY));
-        let Ok(site) = self
+        let site = match self
             .sites
             .of_cluster(infra, &self.secrets, Purpose::Read)
-            .await?
-        else {
-            return Ok(unavailable);
+            .await
+        {
+            Ok(site) => site,
+            Err(StepError::Blocked(_)) => return Ok(unavailable),
+            Err(StepError::Failed(error)) => return Err(error),
         };
         match site.resolve_placement(template(spec)).await {
             Ok(found) => {

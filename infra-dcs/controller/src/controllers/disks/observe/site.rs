@@ -1,7 +1,7 @@
 //! Reads the facts for the decision on a disk from the sites.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, hash_map::Entry},
     sync::Arc,
 };
 
@@ -25,7 +25,7 @@ use crate::{
         management,
         requests::{self, CONFIRM_LOST},
     },
-    site::{AccessError, Purpose, Site},
+    site::{AccessError, Purpose, Site, StepError},
 };
 
 /// Data read from the sites during one reconcile, so that each object is read once.
@@ -43,25 +43,23 @@ impl DiskReconciler {
         &self,
         infra: &DCSCluster,
         urn: &str,
-    ) -> Result<Result<bool, MachineError>, ReconcileError> {
-        let site = self.site(infra, &mut Readings::default()).await?;
-        let find = async |site: &Site| match site.find_vm(urn).await? {
+    ) -> Result<bool, StepError<MachineError>> {
+        let site = self.site(infra).await?;
+        let found = match site.find_vm(urn).await? {
             // The site may have recovered between the two answers.
-            None if site.confirms_absence(urn).await? => site.find_vm(urn).await,
-            None => Err(MachineError::new(
-                Reason::Busy,
-                "the answers of the site about the VM are doubtful",
-            )),
-            found => Ok(found),
+            None if site.confirms_absence(urn).await? => site.find_vm(urn).await?,
+            None => {
+                let message = "the answers of the site about the VM are doubtful";
+                return Err(MachineError::new(Reason::Busy, message).into());
+            }
+            found => found,
         };
         let prefix = format!("{}/", infra.namespace().unwrap_or_default());
         let is_own = |vm: v1::Machine| {
             vm.owner
                 .is_none_or(|mark| mark.resource.starts_with(&prefix))
         };
-        Ok(read(&site, find)
-            .await
-            .map(|found| found.is_some_and(is_own)))
+        Ok(found.is_some_and(is_own))
     }
 
     /// Decides on the next step of a disk, and reads the facts from the site that the decision
@@ -174,7 +172,15 @@ impl DiskReconciler {
         facts: &mut Facts<'_>,
         readings: &mut Readings,
     ) -> Result<(), ReconcileError> {
-        let site = self.site(infra, readings).await?;
+        // The credentials are read once per reconcile.
+        let site = match readings.sites.entry(infra.name_any()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(match self.site(infra).await {
+                Ok(site) => Ok(site),
+                Err(StepError::Blocked(error)) => Err(error),
+                Err(StepError::Failed(error)) => return Err(error),
+            }),
+        };
         match fact {
             Fact::Volumes => {
                 let name_prefix = format!("{}-", pool.name_any());
@@ -182,7 +188,7 @@ impl DiskReconciler {
                     name_prefix,
                     ..v1::FindVolumesRequest::default()
                 };
-                let listed = read(&site, async |site| site.find_volumes(query).await)
+                let listed = read(site, async |site| site.find_volumes(query).await)
                     .await
                     .map(Arc::from);
                 readings.listed.insert(infra.name_any(), listed.clone());
@@ -193,14 +199,14 @@ impl DiskReconciler {
                     urn,
                     ..v1::FindVolumesRequest::default()
                 };
-                let found = read(&site, async |site| site.find_volumes(query).await).await;
+                let found = read(site, async |site| site.find_volumes(query).await).await;
                 facts.volume = found.map(|found| found.into_iter().next()).into();
             }
             Fact::OtherClaim(urn) => {
                 facts.other_claim = Reading::Known(self.caches.other_claim_to_volume(pool, &urn));
             }
             Fact::Inventory => {
-                let finds = read(&site, async |site| {
+                let finds = read(site, async |site| {
                     site.finds_any(v1::InventoryKind::Volumes).await
                 })
                 .await;
@@ -213,7 +219,7 @@ impl DiskReconciler {
             }
             Fact::Vm(urn) => {
                 if !readings.vms.contains_key(&urn) {
-                    let found = read(&site, async |site| site.find_vm(&urn).await).await;
+                    let found = read(site, async |site| site.find_vm(&urn).await).await;
                     readings.vms.insert(urn.clone(), found);
                 }
                 facts.vm = readings
@@ -226,7 +232,7 @@ impl DiskReconciler {
                     .record
                     .and_then(|record| record.task.as_ref())
                     .map(|task| task.id.as_str());
-                facts.task = read(&site, async |site| site.task(id.unwrap_or_default()).await)
+                facts.task = read(site, async |site| site.task(id.unwrap_or_default()).await)
                     .await
                     .into();
             }
@@ -234,30 +240,20 @@ impl DiskReconciler {
         Ok(())
     }
 
-    /// Returns the site of a cluster. The credentials are read once per reconcile.
-    async fn site(
-        &self,
-        infra: &DCSCluster,
-        readings: &mut Readings,
-    ) -> Result<Result<Site, MachineError>, ReconcileError> {
-        let name = infra.name_any();
-        if let Some(known) = readings.sites.get(&name) {
-            return Ok(known.clone());
-        }
-        let site = self
-            .sites
-            .of_cluster(infra, &self.secrets, Purpose::Read)
-            .await?
-            .map_err(|error| {
-                let refused = MachineError::new(Reason::Credentials, error.to_string());
-                match error {
-                    AccessError::Credentials(CredentialsError::NotFound(secret)) => {
-                        refused.about(CREDENTIALS, secret)
-                    }
-                    _ => refused,
+    /// Returns the site of a cluster.
+    async fn site(&self, infra: &DCSCluster) -> Result<Site, StepError<MachineError>> {
+        let refusal = |error: AccessError| {
+            let refused = MachineError::new(Reason::Credentials, error.to_string());
+            match error {
+                AccessError::Credentials(CredentialsError::NotFound(secret)) => {
+                    refused.about(CREDENTIALS, secret)
                 }
-            });
-        readings.sites.insert(name, site.clone());
-        Ok(site)
+                _ => refused,
+            }
+        };
+        self.sites
+            .of_cluster(infra, &self.secrets, Purpose::Read)
+            .await
+            .map_err(|error| error.map_blocked(refusal))
     }
 }

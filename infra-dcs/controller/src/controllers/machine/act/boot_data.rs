@@ -7,13 +7,13 @@ use dcs_proto::{MachineError, v1};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kubeadm::pki::Purpose;
-use manager::{ObjectKey, ReconcileError, secrets};
+use manager::{ObjectKey, secrets};
 use zeroize::Zeroizing;
 
 use crate::{
     api::{
         DCSMachine,
-        MachineReason::{self, BootstrapRenderError, SecretNotFound},
+        MachineReason::{BootstrapRenderError, SecretNotFound},
         cluster::LoadBalancer,
         condition_types::MEDIA,
         machine::NetworkConfig,
@@ -28,66 +28,68 @@ use crate::{
     },
     guest::{self, Format, KubeletCertificate, NodeLabels, RenderError},
     records::machine::{Attempt, Media},
-    site::Site,
+    site::{Site, StepError},
 };
 
+/// The completed boot data of a VM.
+pub(super) struct RenderedBootData {
+    pub(super) data: guest::BootData,
+    /// The record of its content.
+    pub(super) content: Media,
+}
+
 impl MachineReconciler {
-    /// Returns the completed boot data of a VM and the record of its content, or a condition that
-    /// explains what is missing.
+    /// Returns the completed boot data of a VM, or a condition that explains what is missing.
     pub(super) async fn boot_data(
         &self,
         context: &MachineContext,
         site: &Site,
         attempt: &Attempt,
         vm: &v1::Machine,
-    ) -> Result<Result<(guest::BootData, Media), Blocked>, ReconcileError> {
-        let refuse = |reason: MachineReason, text: String| Ok(Err(blocked(MEDIA, reason, text)));
-        let missing = |name: &str| refuse(SecretNotFound, format!("Secret {name} does not exist"));
-        let failed = |message: String| refuse(BootstrapRenderError, message);
+    ) -> Result<RenderedBootData, StepError<Blocked>> {
+        let missing = |name: &str| {
+            blocked(
+                MEDIA,
+                SecretNotFound,
+                format!("Secret {name} does not exist"),
+            )
+        };
+        let failed = |message: String| blocked(MEDIA, BootstrapRenderError, message);
         let Some(owner) = &context.owner else {
             let message = "the Machine that owns this DCSMachine does not exist";
-            return refuse(SecretNotFound, message.to_owned());
+            return Err(blocked(MEDIA, SecretNotFound, message).into());
         };
         let name = owner.spec.bootstrap.data_secret_name.clone();
         let name = name.unwrap_or_default();
         // Machines can share boot data, whose token may have been replaced a moment ago.
-        let Some(bootstrap) = self.secrets.get_live(&context.key.with_name(&name)).await? else {
-            return missing(&name);
-        };
-        let Some(value) = secrets::value(&bootstrap, "value") else {
-            return failed(format!("Secret {name} does not have the key value"));
-        };
+        let bootstrap = self
+            .secrets
+            .get_live(&context.key.with_name(&name))
+            .await?
+            .ok_or_else(|| missing(&name))?;
+        let value = secrets::value(&bootstrap, "value")
+            .ok_or_else(|| failed(format!("Secret {name} does not have the key value")))?;
         let cluster = &owner.spec.cluster_name;
         let ca_name = Purpose::ClusterCa.secret_name(cluster);
         // A rotation may have changed the CA a moment ago.
-        let Some(authority) = self
+        let authority = self
             .secrets
             .get_live(&context.key.with_name(&ca_name))
             .await?
-        else {
-            return missing(&ca_name);
-        };
+            .ok_or_else(|| missing(&ca_name))?;
         let network = context.record.network.clone().unwrap_or_default();
         let hostname = status::hostname(&context.machine, &context.record);
 
-        let kubelet = match kubelet_certificate(&authority, &hostname, &network, self.clock.now()) {
-            Ok(kubelet) => kubelet,
-            Err(error) => {
-                return failed(format!(
+        let kubelet = kubelet_certificate(&authority, &hostname, &network, self.clock.now())
+            .map_err(|error| {
+                failed(format!(
                     "cannot issue the serving certificate of the kubelet: {error}"
-                ));
-            }
-        };
-        let format = match format_of(&bootstrap) {
-            Ok(format) => format,
-            Err(error) => return failed(error.to_string()),
-        };
+                ))
+            })?;
+        let format = format_of(&bootstrap).map_err(|error| failed(error.to_string()))?;
         let encryption = if owner.is_control_plane() {
             let file = guest::encryption_file(format, value);
-            match self.encryption(context, file).await? {
-                Ok(encryption) => Some(encryption),
-                Err(blocked) => return Ok(Err(blocked)),
-            }
+            Some(self.encryption(context, file).await?)
         } else {
             None
         };
@@ -108,12 +110,9 @@ impl MachineReconciler {
             image: spec.image.or(load_balancer_image.clone()),
             ..spec
         });
-        let labels = match node_labels(context, site, format, value).await {
-            Ok(labels) => labels,
-            Err(error) => {
-                return Ok(Err(blocked_by_error(MEDIA, "reading the zone", &error)));
-            }
-        };
+        let labels = node_labels(context, site, format, value)
+            .await
+            .map_err(|error| blocked_by_error(MEDIA, "reading the zone", &error))?;
         let disks = boot_disks(context, vm);
         let rendered = guest::render(&guest::Input {
             machine: &context.key.name,
@@ -141,10 +140,8 @@ impl MachineReconciler {
             encryption: encryption.map(|encryption| encryption.keys),
             ..Media::default()
         };
-        match rendered {
-            Ok(data) => Ok(Ok((data, content))),
-            Err(error) => failed(error.to_string()),
-        }
+        let data = rendered.map_err(|error| failed(error.to_string()))?;
+        Ok(RenderedBootData { data, content })
     }
 
     /// Returns the other machines of the cluster.

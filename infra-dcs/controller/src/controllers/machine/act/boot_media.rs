@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use manager::{ErrorCategory, ReconcileError, fault};
 use serde_json::json;
 
-use super::{StepOutcome, StepResult};
+use super::{StepOutcome, StepResult, boot_data::RenderedBootData};
 use crate::{
     api::{MachineReason, condition_types, machine::BootMediaLayout},
     controllers::{
@@ -25,7 +25,7 @@ use crate::{
         machine::{MachineRecord, Media, Work},
         requests::CONFIRM_LOST,
     },
-    site::Site,
+    site::{Site, StepError},
 };
 
 impl MachineReconciler {
@@ -42,9 +42,11 @@ impl MachineReconciler {
                 "the record has no placement or attempt for the boot medium",
             ));
         };
-        let (data, content) = match self.boot_data(context, site, attempt, vm).await? {
-            Ok(data) => data,
-            Err(blocked) => return Ok(StepOutcome::Blocked(blocked)),
+        let rendered = self.boot_data(context, site, attempt, vm).await;
+        let RenderedBootData { data, content } = match rendered {
+            Ok(rendered) => rendered,
+            Err(StepError::Blocked(blocked)) => return Ok(StepOutcome::Blocked(blocked)),
+            Err(StepError::Failed(error)) => return Err(error),
         };
         let owner = self.owner_mark(context).await?;
         let format = match data.layout {

@@ -20,6 +20,7 @@ use crate::{
     },
     guest::{self, ENCRYPTION_PATH},
     records::{encryption::KeysInUse, machine::MachineRecord},
+    site::StepError,
 };
 
 /// The encryption configuration of a new machine.
@@ -40,9 +41,9 @@ impl MachineReconciler {
         &self,
         context: &MachineContext,
         file: Option<Zeroizing<String>>,
-    ) -> Result<Result<Encryption, Blocked>, ReconcileError> {
+    ) -> Result<Encryption, StepError<Blocked>> {
         let refuse = |reason: MachineReason, message: String| {
-            Ok(Err(blocked(condition_types::MEDIA, reason, message)))
+            Err(blocked(condition_types::MEDIA, reason, message).into())
         };
         let Some(cluster) = context.cluster.as_deref() else {
             return refuse(
@@ -89,10 +90,10 @@ impl MachineReconciler {
         }
         match source {
             Source::Files => {
-                return Ok(Ok(Encryption {
+                return Ok(Encryption {
                     to_add: None,
                     keys: KeysInUse::of(file.unwrap_or_default(), true),
-                }));
+                });
             }
             Source::Missing => {
                 return refuse(
@@ -124,10 +125,10 @@ impl MachineReconciler {
             Source::Secret | Source::Changed => {}
         }
         match secret.as_deref().and_then(text_of) {
-            Some(text) => Ok(Ok(Encryption {
+            Some(text) => Ok(Encryption {
                 to_add: Some(Zeroizing::new(text.to_owned())),
                 keys: KeysInUse::of(text, false),
-            })),
+            }),
             None => refuse(
                 MachineReason::SecretInvalid,
                 format!("Secret {name} does not have the key {KEY}"),

@@ -35,7 +35,7 @@ use crate::{
         machine::{Attempt, MachineRecord, Restart, Shutdown, TaskProgress, Work},
         requests,
     },
-    site::Purpose,
+    site::{Purpose, StepError},
 };
 
 /// Names of all effects of this controller. Crash tests interrupt the controller at each of them.
@@ -264,9 +264,10 @@ impl MachineReconciler {
     }
 
     async fn act_at_site(&self, context: &MachineContext, step: Step) -> StepResult {
-        let site = match self.site(context, Purpose::Change).await? {
+        let site = match self.site(context, Purpose::Change).await {
             Ok(site) => site,
-            Err(blocked) => return Ok(StepOutcome::Blocked(blocked)),
+            Err(StepError::Blocked(blocked)) => return Ok(StepOutcome::Blocked(blocked)),
+            Err(StepError::Failed(error)) => return Err(error),
         };
         match self.placements.require(context, &site, step) {
             Step::ResolvePlacement => self.resolve(context, &site).await,

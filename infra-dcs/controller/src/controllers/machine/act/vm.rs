@@ -22,7 +22,7 @@ use crate::{
         },
     },
     records::machine::{Attempt, MachineRecord, Task, Work},
-    site::{Site, request},
+    site::{Site, StepError, request},
 };
 
 impl MachineReconciler {
@@ -302,8 +302,9 @@ impl MachineReconciler {
         if *step != Step::AttachMedia || context.record.started_at.is_some() {
             self.vm_cache.remove(&context.key);
         }
-        match self.start_task(context, site, step).await? {
-            Err(error)
+        match self.start_task(context, site, step).await {
+            Err(StepError::Failed(error)) => Err(error),
+            Err(StepError::Blocked(error))
                 if *step == Step::AttachMedia
                     && error.is_about(RUNNING_DRIVE)
                     && !attaches_late(context) =>
@@ -315,7 +316,9 @@ impl MachineReconciler {
                 };
                 self.record("machine-record-drive", context, note).await
             }
-            Err(error) if *step == Step::PowerOff && error.is_about(GUEST_TOOLS) => {
+            Err(StepError::Blocked(error))
+                if *step == Step::PowerOff && error.is_about(GUEST_TOOLS) =>
+            {
                 let note = |record: &mut MachineRecord| {
                     if let Some(stop) = &mut record.stop {
                         stop.without_tools = true;
@@ -323,7 +326,7 @@ impl MachineReconciler {
                 };
                 self.record("machine-record-stop", context, note).await
             }
-            Err(error) => {
+            Err(StepError::Blocked(error)) => {
                 if work == Work::AttachMedia
                     && error.is_refusal()
                     && context.record.started_at.is_none()
@@ -380,7 +383,7 @@ impl MachineReconciler {
         context: &MachineContext,
         site: &Site,
         step: &Step,
-    ) -> Result<Result<v1::Task, MachineError>, ReconcileError> {
+    ) -> Result<v1::Task, StepError<MachineError>> {
         let urn = if let Step::DeleteDuplicate(urn) = step {
             urn.clone()
         } else {
@@ -400,12 +403,12 @@ impl MachineReconciler {
             owner,
             attempt,
         };
-        Ok(match step {
+        let started = match step {
             Step::MoveToFolder(folder) => vm.move_to_folder(folder).await,
             Step::GrowDisk(growth) => vm.grow_disk(&growth.volume, growth.gib).await,
             Step::AttachMedia => {
                 let Some(media) = &context.record.media else {
-                    return Err(unexpected(step));
+                    return Err(unexpected(step).into());
                 };
                 vm.attach_media(media, context.record.started_at.is_some())
                     .await
@@ -427,8 +430,9 @@ impl MachineReconciler {
             }
             Step::DeleteVm(own) => vm.delete(own, &surviving()).await,
             Step::DeleteDuplicate(_) => vm.delete(&[], &surviving()).await,
-            step => return Err(unexpected(step)),
-        })
+            step => return Err(unexpected(step).into()),
+        };
+        started.map_err(StepError::Blocked)
     }
 }
 

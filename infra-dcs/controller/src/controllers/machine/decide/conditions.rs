@@ -11,7 +11,7 @@ use dcs_proto::{
 use super::plan::{MISSING, POLL};
 use crate::{
     api::{DCSCluster, MachineReason, condition, condition_types},
-    site::AccessError,
+    site::{AccessError, StepError},
 };
 
 /// A step that could not be carried out.
@@ -20,6 +20,12 @@ pub struct Blocked {
     pub condition: ConditionUpdate,
     /// Delay before the next attempt.
     pub requeue_after: Duration,
+}
+
+impl From<Blocked> for StepError<Blocked> {
+    fn from(blocked: Blocked) -> Self {
+        Self::Blocked(blocked)
+    }
 }
 
 /// Returns a condition for a missing or invalid object, which is checked again soon.

@@ -19,7 +19,7 @@ use crate::{
         condition, condition_types,
         machine::{HeldUpBy, SitePart},
     },
-    site::{Purpose, Site, request},
+    site::{Purpose, Site, StepError, request},
 };
 
 /// Interval at which the site is asked again.
@@ -44,8 +44,10 @@ impl MachineReconciler {
         if symptom.is_none() || is_login_refused(context) {
             return Ok(Diagnosis::default());
         }
-        let Ok(site) = self.site(context, Purpose::Read).await? else {
-            return Ok(Diagnosis::default());
+        let site = match self.site(context, Purpose::Read).await {
+            Ok(site) => site,
+            Err(StepError::Blocked(_)) => return Ok(Diagnosis::default()),
+            Err(StepError::Failed(error)) => return Err(error),
         };
         let held_up_by = match ask(context, &site).await {
             Ok(found) => found,
