@@ -95,7 +95,7 @@ struct Facts {
 fn task(restore: &EtcdRestore, facts: Facts) -> Option<Task> {
     let has_ended =
         restore.metadata.deletion_timestamp.is_some() || restore.phase() >= Phase::Finishing;
-    if restore.spec.snapshot.is_none() || has_ended || restore.unreadable_record().is_some() {
+    if restore.spec.is_repair() || has_ended || restore.unreadable_record().is_some() {
         return None;
     }
     let Some(source) = restore.source() else {
@@ -115,7 +115,7 @@ fn task(restore: &EtcdRestore, facts: Facts) -> Option<Task> {
         _ if !facts.has_data => Some(Task::Prepare),
         Phase::Loading => Some(Task::Load),
         Phase::Saving if saves => Some(Task::Save),
-        Phase::Fencing if source.ready_in.is_some() => None,
+        Phase::Fencing if source.has_prepared_data() => None,
         _ => (source.ready_in != Some(progress.since)).then_some(Task::Prepare),
     }
 }
@@ -174,7 +174,7 @@ impl Reconciler for RestoreReconciler {
         // The provider must learn of lost data before the long work that replaces it.
         if let Some(source) = restore
             .source()
-            .filter(|source| source.ready_in.is_some() && !facts.has_data)
+            .filter(|source| source.has_prepared_data() && !facts.has_data)
         {
             self.record(
                 &restore,

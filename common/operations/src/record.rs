@@ -50,6 +50,13 @@ pub struct Progress {
     pub workers: Option<Vec<String>>,
 }
 
+impl Progress {
+    /// Returns whether the restored cluster serves again, so that only workers remain to replace.
+    pub fn api_server_is_back(&self) -> bool {
+        self.workers.is_some()
+    }
+}
+
 /// What the add-on has found and done.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -79,6 +86,13 @@ pub struct Source {
     pub ready_in: Option<Timestamp>,
 }
 
+impl Source {
+    /// Returns whether the add-on has recorded that the prepared data is at hand.
+    pub fn has_prepared_data(&self) -> bool {
+        self.ready_in.is_some()
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Envelope<T> {
     version: u32,
@@ -104,14 +118,14 @@ impl EtcdRestore {
     /// record](Self::unreadable_record).
     pub fn progress(&self) -> Option<Progress> {
         let envelope = self.read::<Progress>(PROGRESS)?;
-        let is_own = Some(envelope.uid) == self.uid();
+        let is_copy = Some(envelope.uid) != self.uid();
         let mut progress = envelope.record;
         // The cluster serves, so a copy must not ask to restore it again. It deletes no worker
         // either.
-        if !is_own && progress.workers.is_some() {
+        if is_copy && progress.api_server_is_back() {
             progress.phase = Phase::Completed;
         }
-        (is_own || progress.phase.is_final()).then_some(progress)
+        (!is_copy || progress.phase.is_final()).then_some(progress)
     }
 
     /// Returns the phase according to the record.
@@ -131,7 +145,7 @@ impl EtcdRestore {
     pub fn running_operation(&self) -> Option<Operation> {
         let serves = self
             .progress()
-            .is_some_and(|progress| progress.workers.is_some());
+            .is_some_and(|progress| progress.api_server_is_back());
         (self.is_running() && !serves).then(|| self.spec.operation())
     }
 

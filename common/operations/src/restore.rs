@@ -79,11 +79,16 @@ pub struct EtcdRestoreSpec {
 impl EtcdRestoreSpec {
     /// Returns whether it asks for a restore or for a repair.
     pub fn operation(&self) -> Operation {
-        if self.snapshot.is_some() {
-            Operation::Restore
-        } else {
+        if self.is_repair() {
             Operation::Repair
+        } else {
+            Operation::Restore
         }
+    }
+
+    /// Returns whether it asks for a repair, which takes the data from a member, not a snapshot.
+    pub fn is_repair(&self) -> bool {
+        self.snapshot.is_none()
     }
 }
 

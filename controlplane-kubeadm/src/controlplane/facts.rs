@@ -169,6 +169,11 @@ pub enum Shutdown {
 }
 
 impl MachineFact {
+    /// Whether the Machine is being deleted.
+    pub fn is_deleting(&self) -> bool {
+        self.deleting.is_some()
+    }
+
     /// Whether the condition exists and is true.
     pub fn is_true(&self, type_: &str) -> bool {
         conditions::is_true(&self.conditions, type_)
@@ -315,9 +320,9 @@ impl Facts {
     /// Whether a Machine shows that the cluster serves. One that became a Node only during its
     /// deletion does not.
     pub fn has_serving_machine(&self) -> bool {
-        self.machines.iter().any(|machine| {
-            machine.has_served || machine.node.is_some() && machine.deleting.is_none()
-        })
+        self.machines
+            .iter()
+            .any(|machine| machine.has_served || machine.node.is_some() && !machine.is_deleting())
     }
 
     /// Finds a Machine by name.

@@ -110,7 +110,7 @@ fn has_new_node(facts: &Facts) -> bool {
 /// progress triggers watch events.
 fn waits_only_for_machines(facts: &Facts) -> bool {
     let is_awaited =
-        |machine: &MachineFact| machine.deleting.is_some() || machine.provider_id.is_empty();
+        |machine: &MachineFact| machine.is_deleting() || machine.provider_id.is_empty();
     let is_healthy = |machine: &MachineFact| {
         machine.has_healthy_pods(facts.managed_etcd())
             && (!facts.managed_etcd() || machine.is_true(ETCD_MEMBER))

@@ -247,7 +247,7 @@ async fn of_control_plane(
     let mut may_encrypt = false;
     let mut files = BTreeSet::new();
     for machine in caches.machines_of_cluster(&key) {
-        if machine.spec.provider_id.is_none() {
+        if !machine.was_provisioned() {
             continue;
         }
         let Some(owner) = caches.owner_of(&machine) else {

@@ -320,7 +320,7 @@ impl ControlPlaneReconciler {
         // After a move to another management cluster, the record of a certificate is all that shows
         // that a Machine may hold the cluster's data. One Machine needs it at once, the others get
         // it when the control plane is complete.
-        let is_recorded = |machine: &MachineFact| machine.deleting.is_none() && machine.has_served;
+        let is_recorded = |machine: &MachineFact| !machine.is_deleting() && machine.has_served;
         if decision.next != Ok(Step::Maintain) && !report.facts.machines.iter().any(is_recorded) {
             self.record_certificate_expiry(observed, inspection).await?;
         }

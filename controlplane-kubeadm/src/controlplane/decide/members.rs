@@ -70,7 +70,7 @@ fn may_be_joining(facts: &Facts, machine: &MachineFact) -> bool {
             .view()
             .is_some_and(|view| view.member(node).is_some())
     });
-    if named || machine.deleting.is_some() {
+    if named || machine.is_deleting() {
         return false;
     }
     !has_old_node(facts, machine)
@@ -171,7 +171,7 @@ pub fn next_deletion_step(facts: &Facts) -> Result<Step, Wait> {
     let mut deleting: Vec<_> = facts
         .machines
         .iter()
-        .filter(|machine| machine.deleting.is_some())
+        .filter(|machine| machine.is_deleting())
         .collect();
     if deleting.iter().any(|machine| !machine.has_cleanup_hook()) {
         return Err(Wait::Terminating);
@@ -366,7 +366,7 @@ pub fn transferees(
     let mut candidates: Vec<_> = facts
         .machines
         .iter()
-        .filter(|machine| machine.deleting.is_none() && machine.name != leaving.name)
+        .filter(|machine| !machine.is_deleting() && machine.name != leaving.name)
         .filter_map(|machine| Some((machine, view.member(machine.node.as_deref()?)?)))
         .filter(|(_, member)| !member.learner)
         .collect();

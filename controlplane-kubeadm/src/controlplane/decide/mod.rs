@@ -237,7 +237,7 @@ pub fn next_while_unreachable(facts: &Facts, reason: &str) -> Decision {
     let next = match facts.machines.as_slice() {
         _ if is_restoring(facts) => Err(Wait::Restoring),
         [] if facts.replicas > 0 => initialize(facts),
-        [only] if only.deleting.is_some() => members::next_deletion_step(facts),
+        [only] if only.is_deleting() => members::next_deletion_step(facts),
         _ => Err(Wait::Unreachable(reason.to_owned())),
     };
     Decision {
@@ -274,10 +274,7 @@ pub fn is_restoring(facts: &Facts) -> bool {
 /// is left to the restore.
 fn beside_restore(facts: &Facts) -> Result<Step, Wait> {
     let old = facts.without_receiver();
-    let has_remaining = old
-        .machines
-        .iter()
-        .any(|machine| machine.deleting.is_none());
+    let has_remaining = old.machines.iter().any(|machine| !machine.is_deleting());
     if facts.receiver.is_none() || !has_remaining {
         return Err(Wait::Restoring);
     }
@@ -291,11 +288,7 @@ fn decide(facts: &Facts, decision: &mut Decision) -> Result<Step, Wait> {
     if let Some(step) = members::remove_orphaned_member(facts) {
         return step;
     }
-    if facts
-        .machines
-        .iter()
-        .any(|machine| machine.deleting.is_some())
-    {
+    if facts.machines.iter().any(MachineFact::is_deleting) {
         return match members::next_deletion_step(facts) {
             // The Machine in deletion is still needed. Remediation of a broken Machine may change
             // that.

@@ -189,11 +189,7 @@ fn check(facts: &Facts, adds: bool, except: Option<&str>) -> PreflightCheckResul
             ..PreflightCheckResults::default()
         };
     }
-    if facts
-        .machines
-        .iter()
-        .any(|machine| machine.deleting.is_some())
-    {
+    if facts.machines.iter().any(MachineFact::is_deleting) {
         return PreflightCheckResults {
             machine_deleting: true,
             ..PreflightCheckResults::default()

@@ -76,7 +76,7 @@ fn has_quorum_of(facts: &Facts, change: Change<'_>, counts: impl Fn(&MachineFact
         let is_healthy = match facts.machine_of_node(&member.name) {
             // The member of a deleting Machine votes until the hook is removed. If it counted as
             // unhealthy, the first of two deleting Machines could wait forever.
-            Some(owner) if owner.deleting.is_some() => {
+            Some(owner) if owner.is_deleting() => {
                 owner.has_ready_etcd_pod && !member.learner && member.alarms.is_empty()
             }
             Some(owner) => owner.has_listed_voter() && counts(owner),

@@ -88,13 +88,13 @@ fn is_over(facts: &Facts, record: &RemediationData) -> bool {
         .any(|machine| machine.created > record.timestamp);
     replaced
         || match facts.machine(&record.machine) {
-            Some(machine) => machine.deleting.is_none(),
+            Some(machine) => !machine.is_deleting(),
             None => facts.machines.len() >= facts.replicas,
         }
 }
 
 fn has_recovered(machine: &MachineFact) -> bool {
-    machine.deleting.is_none()
+    !machine.is_deleting()
         && machine.is_true(machine::HEALTH_CHECK)
         && machine.is_false(machine::OWNER_REMEDIATED)
 }
@@ -102,7 +102,7 @@ fn has_recovered(machine: &MachineFact) -> bool {
 /// The Machines to remediate, the most broken first.
 fn machines_to_remediate(facts: &Facts) -> Vec<&MachineFact> {
     let managed = facts.managed_etcd();
-    let is_due = |machine: &&MachineFact| machine.needs_remediation() && machine.deleting.is_none();
+    let is_due = |machine: &&MachineFact| machine.needs_remediation() && !machine.is_deleting();
     let mut broken: Vec<_> = facts.machines.iter().filter(is_due).collect();
     broken.sort_by_key(|machine| {
         let etcd = |type_: &str| managed && machine.is_true(type_);

@@ -20,7 +20,7 @@ pub fn failure_domain_for_new_machine(facts: &Facts) -> String {
                 .filter(|machine| &machine.failure_domain == domain)
         };
         let current = there()
-            .filter(|machine| machine.is_up_to_date() && machine.deleting.is_none())
+            .filter(|machine| machine.is_up_to_date() && !machine.is_deleting())
             .count();
         (current, there().count())
     };
@@ -93,7 +93,7 @@ fn eligible(facts: &Facts) -> Vec<&MachineFact> {
         facts
             .machines
             .iter()
-            .filter(|machine| machine.deleting.is_none())
+            .filter(|machine| !machine.is_deleting())
     };
     let members = |group: &&dyn Fn(&MachineFact) -> bool| {
         remaining()

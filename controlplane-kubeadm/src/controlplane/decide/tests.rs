@@ -974,14 +974,14 @@ proptest! {
             }
             Ok(Step::Create { init, .. }) => {
                 prop_assert_eq!(init, facts.machines.is_empty());
-                prop_assert!(facts.machines.iter().all(|machine| machine.deleting.is_none()));
+                prop_assert!(facts.machines.iter().all(|machine| !machine.is_deleting()));
                 prop_assert!(init || states.iter().all(|state| {
                     !state.is_member || !state.learner || !state.has_machine
                 }), "a member is joining");
                 prop_assert!(facts.machines.len() < replicas + max_surge);
             }
             Ok(Step::Delete { .. }) => {
-                prop_assert!(facts.machines.iter().all(|machine| machine.deleting.is_none()));
+                prop_assert!(facts.machines.iter().all(|machine| !machine.is_deleting()));
             }
             Ok(Step::Remediate { record, .. }) => {
                 let index: usize = record.machine[1..].parse().unwrap();

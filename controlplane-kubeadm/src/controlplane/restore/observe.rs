@@ -59,9 +59,8 @@ impl ControlPlaneReconciler {
             let mut restore = self
                 .observe_restore(key, observed, inspection, facts, object)
                 .await;
-            let has_nothing_to_repair = object.spec.snapshot.is_none()
-                && !object.is_running()
-                && facts.etcd.view().is_some();
+            let has_nothing_to_repair =
+                object.spec.is_repair() && !object.is_running() && facts.etcd.view().is_some();
             if !has_nothing_to_repair {
                 restore.unread = self
                     .observe_successors(observed, inspection, &mut restore)
@@ -112,7 +111,7 @@ impl ControlPlaneReconciler {
                 .subject(&observed.cluster, &observed.machines);
             restore.prerequisites = self.replacer.prerequisites(subject, reader).await?;
             restore.manages_itself = phase != Phase::Preparing
-                && restore.spec.snapshot.is_some()
+                && !restore.spec.is_repair()
                 && self.manages_itself(observed, inspection).await?;
         }
         if restore.workers.iter().any(|worker| worker.is_old) {
@@ -122,7 +121,7 @@ impl ControlPlaneReconciler {
                 .await?;
         }
         let is_overdue = |progress: &Progress| {
-            progress.workers.is_none()
+            !progress.api_server_is_back()
                 && observed.now.duration_since(progress.since) >= REGISTRATION
         };
         if phase == Phase::Finishing
@@ -207,7 +206,7 @@ impl ControlPlaneReconciler {
                 (name, probe)
             });
             probes.extend(join_all(each).await);
-            if progress.is_none() && restore.spec.snapshot.is_none() {
+            if progress.is_none() && restore.spec.is_repair() {
                 self.read_logs(&mut probes, options).await;
             }
         }
@@ -396,7 +395,7 @@ fn is_retained(observed: &ManagementState, name: &str) -> bool {
 
 fn stall_of(observed: &ManagementState, progress: &Progress) -> Option<String> {
     let awaited: Vec<_> = match progress.phase {
-        _ if progress.workers.is_some() => observed.workers.iter().map(AsRef::as_ref).collect(),
+        _ if progress.api_server_is_back() => observed.workers.iter().map(AsRef::as_ref).collect(),
         Phase::Preparing => progress
             .machine
             .iter()

@@ -89,7 +89,7 @@ fn reconciling(inputs: &StatusInputs<'_>, updates: &[ConditionUpdate]) -> Option
     };
     let facts = inputs.facts;
     let is_incomplete = |machine: &MachineFact| {
-        machine.deleting.is_some() || !machine.has_healthy_pods(facts.managed_etcd())
+        machine.is_deleting() || !machine.has_healthy_pods(facts.managed_etcd())
     };
     let cause = [
         condition::ROLLING_OUT,

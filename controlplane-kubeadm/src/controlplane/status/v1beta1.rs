@@ -111,7 +111,7 @@ fn spec_up_to_date(facts: &Facts, was_shown: bool) -> Option<V1Beta1Condition> {
     let outdated = facts
         .machines
         .iter()
-        .filter(|machine| !machine.is_up_to_date() && machine.deleting.is_none())
+        .filter(|machine| !machine.is_up_to_date() && !machine.is_deleting())
         .count();
     if outdated == 0 {
         return was_shown.then(|| V1Beta1Condition::new_true("MachinesSpecUpToDate"));

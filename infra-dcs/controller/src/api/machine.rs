@@ -89,6 +89,11 @@ impl DCSMachine {
             && metadata.finalizers.as_ref().is_none_or(Vec::is_empty)
             && metadata.owner_references.as_ref().is_none_or(Vec::is_empty)
     }
+
+    /// Returns whether the creation of its VM was completed. This remains true during the deletion.
+    pub fn was_provisioned(&self) -> bool {
+        self.spec.provider_id.is_some()
+    }
 }
 
 impl DCSMachineSpec {

@@ -79,9 +79,14 @@ impl IpClaim {
         }
     }
 
+    /// Returns whether the machine has released the entry.
+    pub fn is_released(&self) -> bool {
+        self.released_at.is_some()
+    }
+
     /// Returns whether a machine holds the entry.
     pub fn is_held_by(&self, machine: &str) -> bool {
-        self.machine == machine && !self.retained && self.released_at.is_none()
+        self.machine == machine && !self.retained && !self.is_released()
     }
 
     /// Returns the item of a request that releases this claim to an entry.
@@ -180,17 +185,13 @@ pub fn reconcile(
 ) -> IpClaims {
     let mut claims = from_pool(pool);
     claims.retain(|ip, claim| {
-        claim.released_at.is_none()
-            || release_time(pool, ip, claim).is_some_and(|release| release > now)
+        !claim.is_released() || release_time(pool, ip, claim).is_some_and(|release| release > now)
     });
     let by_name: BTreeMap<_, _> = users
         .iter()
         .map(|user| (user.machine.name_any(), user))
         .collect();
-    for claim in claims
-        .values_mut()
-        .filter(|claim| claim.released_at.is_none())
-    {
+    for claim in claims.values_mut().filter(|claim| !claim.is_released()) {
         match by_name.get(&claim.machine) {
             Some(user) => claim.update(user),
             None if claim.retained => {}
@@ -205,9 +206,7 @@ pub fn reconcile(
         else {
             continue;
         };
-        let is_claimed = claims
-            .get(&ip)
-            .is_some_and(|claim| claim.released_at.is_none());
+        let is_claimed = claims.get(&ip).is_some_and(|claim| !claim.is_released());
         if !is_claimed && pool.spec.pool.iter().any(|entry| entry.ip() == ip) {
             let mut claim = IpClaim::new(&user.machine.name_any());
             claim.update(user);

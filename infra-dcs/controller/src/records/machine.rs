@@ -306,6 +306,11 @@ impl MachineRecord {
         Ok(format::read(&machine.metadata, ANNOTATION)?.unwrap_or_default())
     }
 
+    /// Returns whether the first start of the VM is recorded.
+    pub fn was_started(&self) -> bool {
+        self.started_at.is_some()
+    }
+
     /// Returns the value of the annotation.
     pub fn to_annotation(&self) -> String {
         format::write(self)
@@ -318,7 +323,7 @@ impl MachineRecord {
 
     /// Counts a request to attach the boot medium, unless the VM has been started.
     pub fn count_attachment(&mut self) {
-        if self.started_at.is_none()
+        if !self.was_started()
             && let Some(media) = &mut self.media
         {
             media.early_attachments = Some(

@@ -161,7 +161,7 @@ impl ControlPlaneReconciler {
                 });
             } else if decision.reason == Reason::InProgress || report.facts.etcd.view().is_none() {
                 delays.push(POLL_WAITING);
-            } else if decision.reason == Reason::Blocked && restore.spec.snapshot.is_some() {
+            } else if decision.reason == Reason::Blocked && !restore.spec.is_repair() {
                 // A repair has nothing to wait for while etcd has a quorum.
                 delays.push(POLL_REFUSED);
             }
@@ -407,7 +407,7 @@ impl ControlPlaneReconciler {
             workload::delete_nodes_without_machine(client, &machines),
         )
         .await?;
-        if restore.spec.snapshot.is_none() {
+        if restore.spec.is_repair() {
             return Ok(Vec::new());
         }
         self.update_kubeadm_config(observed, inspection).await?;

@@ -16,7 +16,7 @@ use super::{Decision, Facts, Obstacle, Probe, ProbedMember, Reason, RestoreFacts
 const RESTART_TIME: SignedDuration = SignedDuration::from_mins(10);
 
 pub(super) fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
-    let is_repair = restore.spec.snapshot.is_none();
+    let is_repair = restore.spec.is_repair();
     let mut progress = Progress {
         phase: if is_repair {
             Phase::Fencing
@@ -119,10 +119,10 @@ fn plan(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
             "spec.assumeOff has {name}, which is not a control plane Machine of the cluster"
         ));
     }
-    let plan = if restore.spec.snapshot.is_some() {
-        from_snapshot(facts, restore)
-    } else {
+    let plan = if restore.spec.is_repair() {
         repair(facts, restore)
+    } else {
+        from_snapshot(facts, restore)
     }?;
     restore.retention(&plan.delete).map_or(Ok(plan), blocked)
 }
@@ -192,7 +192,7 @@ fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
     for (name, probe) in &restore.probes {
         let may_have_vm = facts
             .machine(name)
-            .is_some_and(|machine| machine.deleting.is_none() && machine.may_hold_data());
+            .is_some_and(|machine| !machine.is_deleting() && machine.may_hold_data());
         match probe {
             Probe::Unusable(reason) => {
                 return blocked(format!("Machine {name} cannot be used: {reason}"));
@@ -226,11 +226,7 @@ fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
         };
         logs.insert(name, log);
     }
-    let deleted = |name: &str| {
-        facts
-            .machine(name)
-            .filter(|machine| machine.deleting.is_some())
-    };
+    let deleted = |name: &str| facts.machine(name).filter(|machine| machine.is_deleting());
     let remaining = logs
         .iter()
         .filter(|(name, _)| deleted(name).is_none())

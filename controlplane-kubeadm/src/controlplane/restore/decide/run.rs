@@ -24,7 +24,7 @@ pub(super) fn stop(facts: &Facts, progress: Option<&Progress>) -> Decision {
 }
 
 pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> Decision {
-    if progress.workers.is_some() {
+    if progress.api_server_is_back() {
         return finish::replace_workers(facts, restore, progress);
     }
     let new = progress
@@ -49,7 +49,7 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -
     // A person may delete them earlier, to free an entry of the pool or to replace a new Machine
     // that has failed.
     let deleted = facts.machines.iter().filter(|machine| {
-        is_planned(&machine.name) && machine.deleting.is_some() && !is_fenced(machine)
+        is_planned(&machine.name) && machine.is_deleting() && !is_fenced(machine)
     });
     let deleted = deleted.filter(|machine| {
         progress.machine.as_ref() == Some(&machine.name)
@@ -97,7 +97,7 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -
 /// Whether core Cluster API deletes the Machine without waiting for its cluster or for this
 /// provider.
 fn is_fenced(machine: &MachineFact) -> bool {
-    machine.deleting.is_some() && !machine.has_cleanup_hook() && machine.has(EXCLUDE_DRAINING)
+    machine.is_deleting() && !machine.has_cleanup_hook() && machine.has(EXCLUDE_DRAINING)
 }
 
 fn fence(restore: &RestoreFacts, progress: &Progress, machines: Vec<String>) -> Decision {
@@ -122,7 +122,7 @@ fn prepare(
         .is_some_and(|source| source.receiver == restore.receiver);
     let wait = |reason, message: String| Decision::waiting(Some(progress), reason, message);
     Some(match facts.machine(name) {
-        Some(new) if new.deleting.is_none() && has_answered => return None,
+        Some(new) if !new.is_deleting() && has_answered => return None,
         _ if progress.phase != Phase::Preparing => {
             Decision::entering(Phase::Preparing, progress, facts.now)
         }
@@ -137,7 +137,7 @@ fn prepare(
                 format!("Creating Machine {name}"),
             ),
         },
-        Some(new) if new.deleting.is_some() => wait(
+        Some(new) if new.is_deleting() => wait(
             Reason::InProgress,
             format!("Waiting for the deletion of {name}"),
         ),
@@ -189,11 +189,7 @@ fn free_address(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -> D
     if needs_safety_snapshot(restore, progress) && are_all_deleted(facts, progress) {
         return wait(restore.source_wait(facts.now));
     }
-    if let Some(leaving) = facts
-        .machines
-        .iter()
-        .find(|machine| machine.deleting.is_some())
-    {
+    if let Some(leaving) = facts.machines.iter().find(|machine| machine.is_deleting()) {
         return wait(Reason::InProgress.because(format!(
             "Waiting for the address of Machine {}, or add entries to pool {pool}",
             leaving.name
@@ -237,7 +233,7 @@ fn are_all_deleted(facts: &Facts, progress: &Progress) -> bool {
         .delete
         .iter()
         .filter_map(|name| facts.machine(name))
-        .all(|machine| machine.deleting.is_some())
+        .all(MachineFact::is_deleting)
 }
 
 /// Whether an old Machine may go without the removal of its member. Until then, the control plane
@@ -274,7 +270,7 @@ fn delete_old_machines(facts: &Facts, restore: &RestoreFacts, progress: &Progres
         .collect();
     let running: Vec<_> = old
         .iter()
-        .filter(|machine| machine.deleting.is_none())
+        .filter(|machine| !machine.is_deleting())
         .map(|machine| machine.name.clone())
         .collect();
     if !running.is_empty() {

@@ -37,7 +37,7 @@ pub(super) fn of(plan: &Plan, restore: &RestoreFacts) -> Vec<Warning> {
             ),
         );
     }
-    if restore.spec.snapshot.is_none() {
+    if restore.spec.is_repair() {
         if let Some(missing) = &prerequisites.missing {
             warn(
                 WarningReason::NoSuccessor,

@@ -156,7 +156,7 @@ pub(super) fn is_unrecorded(infra: &DCSCluster, machine: &DCSMachine, of: Role) 
     {
         return false;
     }
-    if machine.spec.provider_id.is_some() {
+    if machine.was_provisioned() {
         return role(machine) == Some(of)
             && MachineRecord::from_machine(machine).is_ok_and(|record| record.placement.is_none());
     }

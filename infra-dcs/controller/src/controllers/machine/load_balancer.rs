@@ -32,7 +32,7 @@ pub(super) fn default_image<'a>(
         let media = MachineRecord::from_machine(machine)
             .ok()
             .and_then(|record| record.media);
-        (media.is_some() || machine.spec.provider_id.is_some())
+        (media.is_some() || machine.was_provisioned())
             .then(|| media.and_then(|media| media.load_balancer_image))
     };
     let control_plane = others

@@ -68,7 +68,7 @@ impl<'a> PoolDifference<'a> {
                 .and_then(|ip| readiness::condition(pool, ip, machine.spec.vm_urn.as_deref()))
         };
         self.entries.as_ref().is_none_or(is_changed)
-            && (machine.spec.provider_id.is_none()
+            && (!machine.was_provisioned()
                 || is_deleting
                 || is_reported()
                 || disks(self.old) != disks(Some(self.new)))
@@ -95,7 +95,7 @@ impl ChangedEntries {
         let has_unused = addresses.iter().any(|ip| {
             claims[1]
                 .get(ip)
-                .is_none_or(|claim| claim.released_at.is_some())
+                .is_none_or(ip_claims::IpClaim::is_released)
         });
         Some(Self {
             addresses,

@@ -26,7 +26,7 @@ pub fn status(
     now: Timestamp,
 ) -> DCSMachineStatus {
     let before = machine.status.clone().unwrap_or_default();
-    let provisioned = machine.spec.provider_id.is_some() && !record.is_copy(machine);
+    let provisioned = machine.was_provisioned() && !record.is_copy(machine);
     // For VMs created by other implementations of this API, the existing status may be the only
     // source of the address.
     let record = &MachineRecord {
@@ -206,10 +206,10 @@ fn ready(machine: &DCSMachine, conditions: &[ConditionUpdate]) -> ConditionUpdat
     // Disks that are added to a running machine, and a dispute about its VM, do not affect its
     // readiness.
     let while_new = |type_| {
-        if machine.spec.provider_id.is_none() {
-            type_
-        } else {
+        if machine.was_provisioned() {
             condition_types::PROVISIONED
+        } else {
+            type_
         }
     };
     let blocking = [
@@ -223,7 +223,7 @@ fn ready(machine: &DCSMachine, conditions: &[ConditionUpdate]) -> ConditionUpdat
     // Nor does a site that gives no usable answer. Owners would replace such a machine first, and
     // its Node shows whether it works.
     let is_doubt = |condition| {
-        machine.spec.provider_id.is_some()
+        machine.was_provisioned()
             && matches!(
                 MachineReason::of(condition),
                 Some(MachineReason::VMLossUnconfirmed | MachineReason::SiteRefused)
@@ -241,7 +241,7 @@ fn ready(machine: &DCSMachine, conditions: &[ConditionUpdate]) -> ConditionUpdat
             condition.reason.clone(),
             condition.message.clone(),
         ),
-        None if machine.spec.provider_id.is_some() => {
+        None if machine.was_provisioned() => {
             ConditionUpdate::new_true(common::READY, MachineReason::Ready)
         }
         None => ConditionUpdate::new(

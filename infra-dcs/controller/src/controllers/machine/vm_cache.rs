@@ -107,9 +107,7 @@ impl VmCache {
     ) {
         let media = context.record.media.as_ref();
         let is_new = context.machine.metadata.deletion_timestamp.is_none()
-            && media.map_or(context.machine.spec.provider_id.is_none(), |media| {
-                !media.deleted
-            });
+            && media.map_or(!context.machine.was_provisioned(), |media| !media.deleted);
         let mut entries = self.entries.lock();
         entries.retain(|_, cached| cached.is_valid(now));
         entries.insert(

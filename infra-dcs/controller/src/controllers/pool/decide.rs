@@ -66,10 +66,7 @@ pub(super) fn is_exhausted(pool: &DCSIpHostnamePool, holders: &[PoolMachine]) ->
                 .values()
                 .all(|claim| claim.machine != machine.name_any())
     };
-    let is_in_use = |ip: &str| {
-        held.get(ip)
-            .is_some_and(|claim| claim.released_at.is_none())
-    };
+    let is_in_use = |ip: &str| held.get(ip).is_some_and(|claim| !claim.is_released());
     pool.spec.pool.iter().all(|entry| is_in_use(entry.ip())) && holders.iter().any(waits)
 }
 

@@ -59,7 +59,7 @@ impl<'a> Request<'a> {
         Self {
             resource: resource.to_owned(),
             size: size_of_volume(gib),
-            needed_by: machine.filter(|machine| machine.spec.provider_id.is_none()),
+            needed_by: machine.filter(|machine| !machine.was_provisioned()),
         }
     }
 }

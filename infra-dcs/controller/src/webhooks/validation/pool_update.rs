@@ -40,7 +40,7 @@ pub(super) fn validate(
         let Some((index, entry)) = after.get(ip) else {
             if let Some(claim) = held
                 .get(ip)
-                .filter(|claim| claim.released_at.is_none() && !claim.vm.is_empty())
+                .filter(|claim| !claim.is_released() && !claim.vm.is_empty())
             {
                 warnings.push(format!(
                     "spec.pool: the VM of DCSMachine {} keeps the address {ip}",

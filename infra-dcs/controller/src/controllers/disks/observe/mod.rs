@@ -401,7 +401,7 @@ fn attachment(holder: &PoolMachine, slot: i64) -> DesiredAttachment {
         _ if machine.metadata.deletion_timestamp.is_some() => DesiredAttachment::Unchanged,
         // Disks that are added to the pool later are attached to the running VM.
         (request, Some(vm))
-            if machine.spec.provider_id.is_some() || request == Some(DiskRequest::Attach) =>
+            if machine.was_provisioned() || request == Some(DiskRequest::Attach) =>
         {
             let joined = holder
                 .owner
@@ -441,7 +441,7 @@ fn find_convertible_disk(
     template: Option<&DCSMachineSpec>,
     declared: &PersistentDisk,
 ) -> Option<ConvertibleDisk> {
-    if machine.spec.provider_id.is_none() {
+    if !machine.was_provisioned() {
         return None;
     }
     let vm = machine.spec.vm_urn.clone()?;

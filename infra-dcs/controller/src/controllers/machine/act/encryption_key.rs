@@ -143,7 +143,7 @@ impl MachineReconciler {
             let has_media =
                 || MachineRecord::from_machine(peer).is_ok_and(|record| record.media.is_some());
             peer.labels().contains_key(labels::CONTROL_PLANE)
-                && (peer.spec.provider_id.is_some() || has_media())
+                && (peer.was_provisioned() || has_media())
         });
         // The VM of a failed host can outlast a rotation of the key.
         peers.retain(|peer| {

@@ -608,9 +608,7 @@ fn describe_call(context: &MachineContext, step: &Step) -> Option<String> {
     let call = match step {
         Step::UploadMedia(_) => "UploadMedia".to_owned(),
         // A running guest must not wait for the backoff of the tries before its start.
-        Step::AttachMedia if context.record.started_at.is_some() => {
-            "AttachMedia(started)".to_owned()
-        }
+        Step::AttachMedia if context.record.was_started() => "AttachMedia(started)".to_owned(),
         Step::DetachVolume(disk) => format!("DetachVolume({})", disk.volume_urn),
         Step::CreateVm
         | Step::DeleteDuplicate(_)

@@ -299,7 +299,7 @@ impl MachineReconciler {
             step => return Err(unexpected(step)),
         };
         // The start that follows the attachment does not depend on what the drive reports.
-        if *step != Step::AttachMedia || context.record.started_at.is_some() {
+        if *step != Step::AttachMedia || context.record.was_started() {
             self.vm_cache.remove(&context.key);
         }
         match self.start_task(context, site, step).await {
@@ -327,9 +327,7 @@ impl MachineReconciler {
                 self.record("machine-record-stop", context, note).await
             }
             Err(StepError::Blocked(error)) => {
-                if work == Work::AttachMedia
-                    && error.is_refusal()
-                    && context.record.started_at.is_none()
+                if work == Work::AttachMedia && error.is_refusal() && !context.record.was_started()
                 {
                     self.record(
                         "machine-record-drive",
@@ -349,8 +347,8 @@ impl MachineReconciler {
                 };
                 // After a crash, the VM shows whether these calls must be repeated.
                 let can_wait = match work {
-                    Work::AttachMedia => context.record.started_at.is_none(),
-                    Work::PowerOn => context.machine.spec.provider_id.is_none(),
+                    Work::AttachMedia => !context.record.was_started(),
+                    Work::PowerOn => !context.machine.was_provisioned(),
                     Work::DetachMedia => true,
                     _ => false,
                 };
@@ -410,8 +408,7 @@ impl MachineReconciler {
                 let Some(media) = &context.record.media else {
                     return Err(unexpected(step).into());
                 };
-                vm.attach_media(media, context.record.started_at.is_some())
-                    .await
+                vm.attach_media(media, context.record.was_started()).await
             }
             Step::DetachMedia => vm.detach_media().await,
             Step::PowerOn => vm.power_on().await,

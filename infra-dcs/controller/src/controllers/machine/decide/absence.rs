@@ -105,7 +105,7 @@ pub(super) fn is_node_ready(facts: &Facts<'_>) -> bool {
 /// Returns whether a move or restore has just dropped what was known of the Node.
 fn awaits_node(facts: &Facts<'_>) -> bool {
     let created = facts.machine.metadata.creation_timestamp.as_ref();
-    facts.machine.spec.provider_id.is_some()
+    facts.machine.was_provisioned()
         && !facts.record.is_held_by(facts.machine)
         && facts.owner.is_some_and(|owner| owner.node_name().is_none())
         && created.is_some_and(|created| facts.now.duration_since(created.0) < FIRST_CONTACT)

@@ -240,7 +240,7 @@ fn provision(facts: &Facts<'_>, attempt: &Attempt) -> Decision {
             after(Step::AttachMedia)
         }
         PowerState::Running => plan(Step::SetProviderId),
-        PowerState::Stopped if facts.record.started_at.is_none() => {
+        PowerState::Stopped if !facts.record.was_started() => {
             match compare_disks(facts, vm, failure.is_some()) {
                 // The clone failed and left an incomplete VM. Wait before that decision, because
                 // the site may list disks late.
@@ -319,7 +319,7 @@ fn take(step: Step, reason: MachineReason, message: impl Into<String>) -> Decisi
 /// Returns whether a crash or a pause has lost the record of the attachment and of the start of a
 /// running VM. Both are only written with the provider ID.
 fn has_unrecorded_start(facts: &Facts<'_>) -> bool {
-    facts.record.media.is_some() && facts.record.started_at.is_none()
+    facts.record.media.is_some() && !facts.record.was_started()
 }
 
 /// Returns whether the boot medium must be attached now.

@@ -168,8 +168,7 @@ impl Facts<'_> {
 
     /// Returns whether the VM has been started for a machine that is not being deleted.
     fn is_provisioned(&self) -> bool {
-        self.machine.spec.provider_id.is_some()
-            && self.machine.metadata.deletion_timestamp.is_none()
+        self.machine.was_provisioned() && self.machine.metadata.deletion_timestamp.is_none()
     }
 
     fn infra_name(&self) -> &str {
@@ -233,7 +232,7 @@ fn next_step(facts: &Facts<'_>) -> Decision {
     {
         return decision;
     }
-    if facts.machine.spec.provider_id.is_some() {
+    if facts.machine.was_provisioned() {
         return running::decide_provisioned(facts, owner);
     }
     check_prerequisites(facts, owner)

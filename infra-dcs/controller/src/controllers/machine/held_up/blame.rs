@@ -24,7 +24,7 @@ impl Needs {
     pub(super) fn of_vm(context: &MachineContext, vm: v1::Machine) -> Self {
         let is_stopped = vm.state() == PowerState::Stopped;
         let has_to_start = is_stopped && context.machine.metadata.deletion_timestamp.is_none();
-        let is_new = context.machine.spec.provider_id.is_none();
+        let is_new = !context.machine.was_provisioned();
         let medium = match &context.record.placement {
             Some(placement) if is_new => Some(placement.media_datastore.clone()),
             _ => None,
