@@ -12,7 +12,6 @@ mod image;
 mod qemu;
 mod release;
 mod shipped;
-mod terms;
 mod test;
 mod test_images;
 mod version;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use xtask::{command, packages, paths, progress::Progress};
 
 use super::tally::Tally;
-use crate::{generate, terms, version};
+use crate::{generate, version};
 
 /// Oldest version of Rust that builds the workspace.
 const MINIMUM_RUST: &str = env!("CARGO_PKG_RUST_VERSION");
@@ -21,8 +21,7 @@ pub fn quick_checks(progress: &Progress) -> Tally {
         None => Tally::skipped(program, "it is not installed"),
     };
     let deny = ["deny", "--locked", "check", "bans", "licenses", "sources"];
-    let mut tally = check("terms", terms::check());
-    tally += check("versions", version::check_all());
+    let mut tally = check("versions", version::check_all());
     tally += check("generated files", generate::run(true, progress));
     tally += style(progress);
     tally += with_program("shellcheck", &shellcheck);

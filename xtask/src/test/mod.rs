@@ -159,7 +159,7 @@ mod tests {
         let progress = Progress::default();
         let _clippy = progress.stage("clippy");
         progress.stage("formatting").done("");
-        progress.stage("terms").fail("");
+        progress.stage("versions").fail("");
         assert_eq!(
             status(&options, &progress),
             "remaining: lint; running: clippy"

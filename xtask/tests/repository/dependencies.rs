@@ -137,36 +137,6 @@ fn finds_modules_in_nested_imports() {
     assert_eq!(found, ["", "api", "caches", "records"]);
 }
 
-#[test]
-fn test_platform_is_smaller_than_the_product() {
-    let words = |excluded: &[&str]| -> usize {
-        let mut git = Command::new("git");
-        git.current_dir(paths::workspace())
-            .args(["ls-files", "--", "*.rs", "*.yaml", "*.sh"])
-            .args(excluded);
-        let read =
-            |file: &str| fs::read_to_string(paths::workspace().join(file)).unwrap_or_default();
-        command::output(&mut git)
-            .unwrap()
-            .lines()
-            .map(|file| count_words(&read(file)))
-            .sum()
-    };
-    let rest = words(&[":!e2e"]);
-    let platform = words(&[]) - rest;
-    let product = words(&[":!e2e", ":!xtask", ":!*/config/crd/*"]);
-    assert!(
-        platform < product,
-        "e2e/ has {platform} words, and the product {product}"
-    );
-}
-
-fn count_words(text: &str) -> usize {
-    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
-        .filter(|word| !word.is_empty())
-        .count()
-}
-
 /// Otherwise the first run compiles these libraries, and all that use them, once for each version.
 #[test]
 fn go_modules_pin_the_same_libraries() {

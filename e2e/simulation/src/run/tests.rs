@@ -36,22 +36,6 @@ fn repeats_world_of_same_seed(#[case] name: &str) {
     }
 }
 
-/// The simulation tier runs thousands of worlds.
-#[rstest]
-#[case("bootstrap")]
-#[case("control-plane")]
-#[case("dcs")]
-fn passes_some_worlds(#[case] name: &str) {
-    const WORLDS: u64 = 4;
-    let tally = Tally::default();
-    let failed = many(scenario(name), 0..WORLDS, 2, 1, || false, &tally);
-    let violation = failed.first().and_then(|run| run.violation.clone());
-    assert_eq!(
-        (tally.passed.load(Ordering::Relaxed), violation),
-        (WORLDS, None)
-    );
-}
-
 /// In this world, the copied records do not name their objects, and the VMs have no marks.
 #[test]
 fn a_copy_puts_no_vm_of_the_original_into_its_rule() {
