@@ -35,13 +35,14 @@ mod models;
 mod network;
 mod random;
 mod run;
+mod scenario;
 mod scenarios;
 mod store;
 mod world;
 
 use faults::Progress;
 use run::{Run, Tally};
-use scenarios::Scenario;
+use scenario::Scenario;
 
 /// A third of the time of a world is spent in the allocator.
 #[global_allocator]

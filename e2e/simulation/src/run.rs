@@ -18,7 +18,8 @@ use crate::{
     journal::{COUNTED, Entry, Journal, Violation},
     logs::CapturedLogs,
     random::SeededRandom,
-    scenarios::{Scenario, overlaps::Overlaps},
+    scenario::Scenario,
+    scenarios::overlaps::Overlaps,
     world::World,
 };
 

@@ -331,6 +331,11 @@ pub fn items<'a>(object: &'a Value, path: &str) -> impl Iterator<Item = &'a Valu
         .flatten()
 }
 
+/// Returns the merge patch that sets an annotation.
+pub fn annotation(name: &str, value: impl Into<Value>) -> Value {
+    json!({"metadata": {"annotations": {name: value.into()}}})
+}
+
 pub fn is_deleting(object: &Value) -> bool {
     at(object, "/metadata/deletionTimestamp").is_some()
 }

@@ -27,7 +27,7 @@ use crate::{
     instance::{Environment, Instance, Register},
     journal::{Journal, Violation},
     kinds::{self, CLUSTER, DEFINITION, LEASE, SIM_CLUSTER, SIM_MACHINE, SIM_TEMPLATE},
-    models::{self, Model, core::Core, workload::WorkloadCluster},
+    models::{self, Backend, Model, core::Core, workload::WorkloadCluster},
     network::ApiServer,
     random::SeededRandom,
     store::{Kind, Store, text},
@@ -65,14 +65,6 @@ impl Sources for ServerSources {
     fn name_suffix(&self) -> String {
         self.random.name_suffix()
     }
-}
-
-/// A server outside the management cluster that can fail: the workload cluster, or the site with
-/// its adapter.
-pub trait Backend: Send + Sync {
-    /// Closes connections and loses state that is not persistent.
-    fn restart(&self);
-    fn stop_responding(&self, time: Duration);
 }
 
 pub struct World {

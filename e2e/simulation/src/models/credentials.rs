@@ -17,7 +17,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{
-    Model, databases,
+    Model,
+    etcd::Contents,
     keyring::{self, Keyring, Values, entry},
     workload::WorkloadCluster,
 };
@@ -119,7 +120,7 @@ impl Credentials {
     }
 
     /// Returns the keys of etcd with their values.
-    pub fn stored(&self) -> databases::Values {
+    pub fn stored(&self) -> Contents {
         let encrypt = |(name, key): (&String, &String)| {
             let value = Configuration::parse(key.as_bytes())?
                 .only_writing_key()?
@@ -137,7 +138,7 @@ impl Credentials {
     }
 
     /// Takes over the Secrets of a database that a host starts on.
-    pub fn load(&self, host: &str, values: &databases::Values) {
+    pub fn load(&self, host: &str, values: &Contents) {
         let keyring = keyring::read(&self.management.get(SECRET, host).unwrap_or_default());
         let key_of = |(path, value): (&String, &Vec<u8>)| {
             let value = Encrypted::parse(b"", value)?;

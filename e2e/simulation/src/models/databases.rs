@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{credentials::Credentials, workload::WorkloadCluster};
+use super::{credentials::Credentials, etcd::Contents, workload::WorkloadCluster};
 use crate::{
     kinds::{CONFIG_MAP, NODE},
     store::{Kind, text},
@@ -37,13 +37,11 @@ const FOLDERS: [(&str, Kind, &str); 3] = [
     ),
 ];
 
-pub type Values = BTreeMap<String, Vec<u8>>;
-
 pub struct Databases {
     workload: Arc<WorkloadCluster>,
     credentials: Arc<Credentials>,
     /// Prepared data by Machine. It outlasts a process, as an `emptyDir` does.
-    kept: Arc<Mutex<BTreeMap<String, Values>>>,
+    kept: Arc<Mutex<BTreeMap<String, Contents>>>,
     upload_ends: Mutex<Instant>,
 }
 
@@ -177,9 +175,9 @@ impl Etcd for Databases {
 }
 
 struct Private {
-    values: Values,
+    values: Contents,
     revision: i64,
-    kept: Arc<Mutex<BTreeMap<String, Values>>>,
+    kept: Arc<Mutex<BTreeMap<String, Contents>>>,
 }
 
 #[async_trait]

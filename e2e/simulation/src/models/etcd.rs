@@ -4,7 +4,10 @@
 //! alarms, for which no provider behaves differently in a world, and its crate contains servers
 //! that would be part of the optimized build.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The keys of a database with their values.
+pub type Contents = BTreeMap<String, Vec<u8>>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {

@@ -30,6 +30,14 @@ pub trait Model: Send {
     fn step(&mut self) -> Option<Duration>;
 }
 
+/// A server outside the management cluster that can fail: the workload cluster, or the site with
+/// its adapter.
+pub trait Backend: Send + Sync {
+    /// Closes connections and loses state that is not persistent.
+    fn restart(&self);
+    fn stop_responding(&self, time: Duration);
+}
+
 /// Runs a model after each change in the world, with a random delay between these limits.
 pub async fn run(
     mut model: impl Model,

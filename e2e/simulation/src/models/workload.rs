@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
-    Model,
+    Backend, Model,
     etcd::Etcd,
     kubeadm::{self, Command},
 };
@@ -27,7 +27,6 @@ use crate::{
     kinds::{CONFIG_MAP, NODE, POD, SECRET},
     random::SeededRandom,
     store::{Store, secret_value, text},
-    world::Backend,
 };
 
 mod recovery;

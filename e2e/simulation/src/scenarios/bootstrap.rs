@@ -11,13 +11,14 @@ use manager::clock::Clock;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Scenario, checks};
+use super::checks;
 use crate::{
     faults::RunSize,
     journal::Violation,
     kinds::{CLUSTER, CONFIG_MAP, KUBEADM_CONFIG, MACHINE, SECRET, SIM_CLUSTER, SIM_MACHINE},
     models::{Model, infrastructure::Infrastructure},
     random::SeededRandom,
+    scenario::Scenario,
     store::{Store, flag, is_deleting, is_true, items, secret_value, text},
     world::World,
 };

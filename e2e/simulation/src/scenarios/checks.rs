@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use crate::{
     journal::{Entry, Violation},
     kinds::SECRET,
+    models::site::PASSWORD,
     random::SeededRandom,
     store::{Kind, Store, at, is_deleting, items, secret_value, text},
     world::World,
@@ -39,7 +40,7 @@ pub fn add_object_checks(world: &World, kinds: &'static [Kind]) {
     let tokens = world.workload.store().within("kube-system");
     let journal = Arc::downgrade(&world.journal);
     let checked_version = AtomicU64::new(0);
-    for secret in ["PRIVATE KEY", super::PASSWORD] {
+    for secret in ["PRIVATE KEY", PASSWORD] {
         world.journal.add_secret(secret);
     }
     world.journal.add_check(move || {

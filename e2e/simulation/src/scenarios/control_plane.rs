@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use self::checks::{check_finalizer, is_initialized, wait_until_healthy, wait_until_updated};
-use super::{Scenario, checks as common, clusterctl_move, user};
+use super::{checks as common, clusterctl_move, user};
 use crate::{
     faults::RunSize,
     journal::Violation,
@@ -28,6 +28,7 @@ use crate::{
         workload::Defect,
     },
     random::SeededRandom,
+    scenario::Scenario,
     store::{Store, at, flag, is_deleting, items, text},
     world::World,
 };
@@ -592,7 +593,7 @@ async fn lose_statuses(world: &World, random: &SeededRandom) -> Result<(), Viola
         })
         .await?;
     let outage = random.between(Duration::from_secs(60), Duration::from_secs(1500));
-    crate::world::Backend::stop_responding(&*world.workload, outage);
+    crate::models::Backend::stop_responding(&*world.workload, outage);
     for kind in [CLUSTER, KUBEADM_CONTROL_PLANE, MACHINE] {
         for object in world.user.list(kind) {
             world

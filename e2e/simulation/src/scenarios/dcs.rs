@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
-    PASSWORD, Scenario, checks, clusterctl_move,
+    checks, clusterctl_move,
     user::{self, User},
 };
 use crate::{
@@ -22,17 +22,19 @@ use crate::{
     journal::Violation,
     kinds::{ADDRESS, CLUSTER, DCS_CLUSTER, DCS_MACHINE, DCS_POOL, MACHINE, SECRET},
     models::{
-        bootstrap,
-        site::{self, Site},
+        Backend, bootstrap,
+        site::{self, PASSWORD, Site},
     },
     random::SeededRandom,
+    scenario::Scenario,
     store::{Store, is_deleting, is_true, text},
-    world::{Backend, World},
+    world::World,
 };
 
 mod bad_site;
 mod mistakes;
 mod neighbour;
+mod steps;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "dcs",
@@ -68,7 +70,7 @@ async fn run(mut world: World) -> Result<(), Violation> {
         .get(CLUSTER, "c")
         .is_some_and(|cluster| !is_deleting(&cluster))
     {
-        let state = mistakes::State {
+        let state = steps::State {
             site: Arc::clone(&site),
             names: 0.into(),
             has_neighbour: false.into(),

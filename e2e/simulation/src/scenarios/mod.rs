@@ -8,24 +8,8 @@ mod control_plane;
 mod dcs;
 mod user;
 
-use futures::future::BoxFuture;
-
 pub use self::control_plane::operations::overlaps;
-use crate::{faults::RunSize, journal::Violation, world::World};
-
-#[derive(Clone, Copy)]
-pub struct Scenario {
-    /// Name in commands.
-    pub name: &'static str,
-    pub size: RunSize,
-    /// Number of worlds in the simulation tier. Providers that can lose data have more.
-    pub worlds: u64,
-    /// Returns the effects of the provider, which name its crash points.
-    pub effects: fn() -> Vec<&'static str>,
-    /// Returns the names of the mistakes that its users make.
-    pub mistakes: fn() -> Vec<&'static str>,
-    pub run: fn(World) -> BoxFuture<'static, Result<(), Violation>>,
-}
+use crate::scenario::Scenario;
 
 pub const ALL: &[Scenario] = &[
     bootstrap::SCENARIO,
@@ -36,6 +20,3 @@ pub const ALL: &[Scenario] = &[
     dcs::SCENARIO,
     causes::SCENARIO,
 ];
-
-/// Password of the DCS site. It must not appear in statuses, annotations and logs.
-pub const PASSWORD: &str = "canary-9f3a5c";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dcs_proto::{MachineError, error::Reason, v1};
 
 use super::{PORT_GROUP, Site};
-use crate::world::Backend;
+use crate::models::Backend;
 
 /// Name that no object of the site has.
 const MISSING: &str = "missing";

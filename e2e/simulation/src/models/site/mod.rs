@@ -31,13 +31,12 @@ pub use calls::NEIGHBOUR;
 pub use defects::Defect;
 pub use transport::transport;
 
-use super::{Model, workload::WorkloadCluster};
+use super::{Backend, Model, workload::WorkloadCluster};
 use crate::{
     journal::{Journal, Violation},
     kinds::DCS_MACHINE,
     random::SeededRandom,
     store::{Kind, Store, finalizers},
-    world::Backend,
 };
 
 #[cfg(test)]
@@ -46,6 +45,8 @@ mod tests;
 /// Minimum and maximum duration of a task.
 const TASK: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(9));
 const FOLDER: &str = "urn:folders:1";
+/// Password of the DCS site. It must not appear in statuses, annotations and logs.
+pub const PASSWORD: &str = "canary-9f3a5c";
 /// Name of the only compute cluster.
 pub const COMPUTE_CLUSTER: &str = "zone-a";
 const PORT_GROUP_URN: &str = "urn:portgroups:1";

@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Answer, BootMedia, COMPUTE_CLUSTER, Defect, FOLDER, NEIGHBOUR, Operation, PORT_GROUP_URN, Site,
-    State, finished,
+    Answer, BootMedia, COMPUTE_CLUSTER, Defect, FOLDER, NEIGHBOUR, Operation, PASSWORD,
+    PORT_GROUP_URN, Site, State, finished,
 };
-use crate::{kinds::DCS_CLUSTER, scenarios::PASSWORD};
+use crate::kinds::DCS_CLUSTER;
 
 /// The service for one call.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! A fault with its cure.
 
 use super::story::Story;
-use crate::{journal::Done, store::Kind};
+use crate::{journal::Done, kinds::DCS_POOL, store::Kind};
 
 /// Causes a fault. Returns false if nothing can have it yet, and is then called again after the
 /// next change.
@@ -9,6 +9,14 @@ type Inject = fn(&Story<'_>) -> bool;
 
 /// Does what the cure of a reason advises.
 pub(super) type Cure = fn(&Story<'_>, &Problem) -> Done;
+
+pub(super) const AT_THE_SITE: Cure = |story, _| {
+    story.site.repair();
+    Ok(())
+};
+pub(super) const REPLACE_MACHINE: Cure = |story, problem| story.replace_machine(&problem.name);
+pub(super) const RESTORE_POOL: Cure =
+    |story, _| story.edit(DCS_POOL, "pool", story.saved()["spec"].clone());
 
 /// The object that reports a fault, and its message.
 pub(super) struct Problem {

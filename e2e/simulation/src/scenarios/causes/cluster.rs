@@ -11,15 +11,17 @@ use manager::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{
-    case::Case,
-    story::{ADDED, AT_THE_SITE, Story},
+    case::{AT_THE_SITE, Case},
+    story::{ADDED, Story},
 };
 use crate::{
     journal::{Done, Violation},
     kinds::{CLUSTER, DCS_CLUSTER, DCS_MACHINE, MACHINE, SECRET},
-    models::site::{COMPUTE_CLUSTER, Defect},
+    models::{
+        Backend,
+        site::{COMPUTE_CLUSTER, Defect},
+    },
     scenarios::dcs,
-    world::Backend,
 };
 
 const PUT_RULE: &str = "PutExclusionRule";

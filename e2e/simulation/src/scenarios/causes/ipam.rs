@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::{
-    case::{Case, Cure},
-    story::{ADDED, OTHER_FINALIZER, REPLACE_MACHINE, Story},
+    case::{Case, Cure, REPLACE_MACHINE},
+    story::{ADDED, OTHER_FINALIZER, Story},
 };
 use crate::kinds::{self, ADDRESS, ADDRESS_CLAIM, DCS_MACHINE, DEFINITION, MACHINE};
 

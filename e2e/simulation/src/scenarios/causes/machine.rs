@@ -10,8 +10,8 @@ use manager::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{
-    case::Case,
-    story::{ADDED, AT_THE_SITE, OTHER_FINALIZER, REPLACE_MACHINE, RESTORE_POOL, Story},
+    case::{AT_THE_SITE, Case, REPLACE_MACHINE, RESTORE_POOL},
+    story::{ADDED, OTHER_FINALIZER, Story},
 };
 use crate::{
     kinds::{DCS_CLUSTER, DCS_MACHINE, DCS_POOL, DCS_REMEDIATION, MACHINE, SECRET},

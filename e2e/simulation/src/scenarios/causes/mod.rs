@@ -22,11 +22,12 @@ use self::{
     case::{Case, Problem, When},
     story::{ADDED, Story},
 };
-use super::{Scenario, dcs, user::User};
+use super::{dcs, user::User};
 use crate::{
     faults::RunSize,
     journal::Violation,
     kinds::{DCS_MACHINE, DCS_POOL, MACHINE},
+    scenario::Scenario,
     store::{is_deleting, items, text},
     world::World,
 };

@@ -10,9 +10,9 @@ use dcs_controller::records::{
 use serde_json::{Value, json};
 
 use super::{
-    case::Case,
+    case::{AT_THE_SITE, Case},
     identity::{refer_to_identity, set_identity},
-    story::{ADDED, AT_THE_SITE, Story},
+    story::{ADDED, Story},
 };
 use crate::{
     journal::Done,

@@ -5,8 +5,8 @@ use dcs_proto::{error::Reason, v1};
 use serde_json::{Value, json};
 
 use super::{
-    case::{Case, Cure},
-    story::{ADDED, AT_THE_SITE, Story},
+    case::{AT_THE_SITE, Case, Cure},
+    story::{ADDED, Story},
 };
 use crate::{
     kinds::{CLUSTER, DCS_MACHINE, DCS_POOL},

@@ -8,7 +8,6 @@ use kube_model::Propagation;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::case::Cure;
 use crate::{
     journal::{Done, Violation},
     kinds::{DCS_MACHINE, DCS_POOL, MACHINE, SECRET},
@@ -21,14 +20,6 @@ use crate::{
 pub(super) const ADDED: &str = "m-9";
 /// Finalizer of a controller that does not run.
 pub(super) const OTHER_FINALIZER: &str = "example.com/backup";
-
-pub(super) const AT_THE_SITE: Cure = |story, _| {
-    story.site.repair();
-    Ok(())
-};
-pub(super) const REPLACE_MACHINE: Cure = |story, problem| story.replace_machine(&problem.name);
-pub(super) const RESTORE_POOL: Cure =
-    |story, _| story.edit(DCS_POOL, "pool", story.saved()["spec"].clone());
 
 pub(super) struct Story<'a> {
     pub(super) user: User<'a>,

@@ -16,7 +16,7 @@ use crate::{
     journal::Violation,
     kinds::{CLUSTER, KUBEADM_CONFIG, MACHINE, NODE, RESTORE, SIM_MACHINE},
     random::SeededRandom,
-    scenarios::Scenario,
+    scenario::Scenario,
     store::{is_deleting, text},
     world::World,
 };

@@ -19,7 +19,8 @@ use crate::{
         CONFIG_TEMPLATE, DEPLOYMENT, KUBEADM_CONTROL_PLANE, ROTATION, SECRET, SIGNING_REQUEST,
     },
     random::SeededRandom,
-    scenarios::{Scenario, clusterctl_move},
+    scenario::Scenario,
+    scenarios::clusterctl_move,
     store::{items, text},
     world::World,
 };

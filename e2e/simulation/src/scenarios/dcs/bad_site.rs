@@ -7,7 +7,7 @@ use dcs_proto::{MachineError, error::Reason, v1::PowerState};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::mistakes::{State, replace_machine, settle, wait_for_reason, worker};
+use super::steps::{State, replace_machine, settle, wait_for_reason, worker};
 use crate::{
     journal::{Done, Violation},
     kinds::{DCS_MACHINE, DCS_POOL, MACHINE},

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::{
     TIMEOUT, create_cluster_objects, create_machine_of,
-    mistakes::{
+    steps::{
         State, add_machine, entries, new_name, replace_machine, settle, wait_for_reason,
         wait_until_gone, worker,
     },

@@ -45,7 +45,8 @@ use crate::{
         SIM_MACHINE, SIM_TEMPLATE,
     },
     random::SeededRandom,
-    scenarios::{Scenario, clusterctl_move},
+    scenario::Scenario,
+    scenarios::clusterctl_move,
     world::World,
 };
 

@@ -11,13 +11,13 @@ use operations::{
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{Story, requests::annotation, troubles::Trouble};
+use super::{Story, troubles::Trouble};
 use crate::{
     journal::Done,
     kinds::{KUBEADM_CONTROL_PLANE, MACHINE, NODE, RESTORE, ROTATION, SECRET, SIM_MACHINE},
     models::{deployment::is_worker, infrastructure::FAILED_HOST},
     scenarios::user::User,
-    store::{is_deleting, items, text},
+    store::{annotation, is_deleting, items, text},
 };
 
 const TICK: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use operations::concurrency::Operation;
 use parking_lot::Mutex;
 
-use crate::{journal::Entry, scenarios::Scenario, world::World};
+use crate::{journal::Entry, scenario::Scenario, world::World};
 
 const ACTION: &str = "overlaps";
 

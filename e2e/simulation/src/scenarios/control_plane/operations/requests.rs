@@ -16,15 +16,11 @@ use crate::{
         CLUSTER, KUBEADM_CONFIG, KUBEADM_CONTROL_PLANE, MACHINE, RESTORE, ROTATION, SIM_MACHINE,
     },
     models::{deployment::is_worker, infrastructure::FAILED_HOST},
-    store::{flag, is_deleting, is_true, text},
+    store::{annotation, flag, is_deleting, is_true, text},
 };
 
 /// Time in which a runtime extension updates a Machine.
 const UPDATE: Duration = Duration::from_secs(90);
-
-pub(super) fn annotation(name: &str, value: impl Into<Value>) -> Value {
-    json!({"metadata": {"annotations": {name: value.into()}}})
-}
 
 impl Story<'_> {
     /// Returns the control plane Machines that are not being deleted.

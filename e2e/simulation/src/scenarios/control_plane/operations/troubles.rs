@@ -6,11 +6,11 @@ use manager::clock::Clock;
 use object_store::{ObjectStoreExt, path::Path};
 use serde_json::{Value, json};
 
-use super::{Story, requests::annotation};
+use super::Story;
 use crate::{
     kinds::{CLUSTER, DCS_POOL, DEPLOYMENT, MACHINE, SECRET, SIM_MACHINE},
     models::{deployment::TOPOLOGY_AFTER, infrastructure::FAILED_HOST},
-    store::text,
+    store::{annotation, text},
 };
 
 /// The pools of the control plane and of the workers.
