@@ -10,8 +10,8 @@
 //! `describe` and `logs` use, without the validation of their fields. It has no authentication,
 //! admission webhooks, OpenAPI documents, CEL rules, patterns or formats. Clients that request
 //! protobuf get JSON. Also missing are features that none of these clients needs: lists in pages or
-//! at old versions, dry runs, deletion of collections, and deletion of dependents before their
-//! owner.
+//! at old versions, dry runs, and deletion of collections. Only [`Server::delete`] deletes in the
+//! foreground or orphans dependents; requests over HTTP delete them in the background.
 //!
 //! ```text
 //!  transport ──► server ──► apply       managed fields
