@@ -7,6 +7,8 @@
 pub mod compare;
 #[cfg(feature = "testing")]
 pub mod samples;
+#[cfg(feature = "testing")]
+pub mod upstream;
 
 use std::collections::BTreeMap;
 

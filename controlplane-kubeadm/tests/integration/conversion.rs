@@ -3,32 +3,21 @@
 
 use std::sync::LazyLock;
 
-use cluster_api::{
-    crd::samples::{object_errors, objects_of},
-    labels::CONVERSION_DATA,
-};
-use controlplane_kubeadm::api::conversion;
+use cluster_api::crd::samples::objects_of;
+use controlplane_kubeadm::api::conversion::convert;
 use kubeadm::api::conversion::{
-    ConvertError,
-    samples::{field_strategy, normalized_v1beta1, normalized_v1beta2},
+    round_trip::{self, RoundTrip},
+    samples::{field_strategy, normalized_v1beta1},
 };
-use proptest::{prelude::*, test_runner::RngSeed};
+use proptest::prelude::*;
 use serde_json::{Value, json};
 
-fn convert(document: Value, version: &str) -> Result<Value, ConvertError> {
-    conversion::convert(document, version, None)
-}
-
-/// The CRDs that have two versions.
-static CRDS: LazyLock<Vec<Value>> = LazyLock::new(|| {
-    let mut definitions = controlplane_kubeadm::api::crds::definitions();
-    definitions.retain(|definition| definition["spec"]["group"] != operations::GROUP);
-    definitions
+static ROUND_TRIP: LazyLock<RoundTrip> = LazyLock::new(|| RoundTrip {
+    group: "controlplane.cluster.x-k8s.io",
+    definitions: super::schema::definitions(),
+    convert: |document, version| convert(document, version, None),
+    normalized_v1beta1: comparable,
 });
-
-fn version(name: &str) -> String {
-    format!("controlplane.cluster.x-k8s.io/{name}")
-}
 
 /// Generates references in a known group. Only group, kind and name survive a conversion; the rest
 /// is derived again.
@@ -63,9 +52,10 @@ fn shape_reference(document: &mut Value, at: &str) {
     }
 }
 
-/// Removes values that v1beta1 derives: `ready`, which follows from a counter, and the only
-/// supported strategy.
-fn comparable(mut document: Value) -> Value {
+/// Normalizes a document of v1beta1, and removes the values that it derives: `ready`, which follows
+/// from a counter, and the only supported strategy.
+fn comparable(document: Value) -> Value {
+    let mut document = normalized_v1beta1(document);
     if let Some(status) = document["status"].as_object_mut() {
         status.remove("ready");
     }
@@ -83,7 +73,7 @@ fn comparable(mut document: Value) -> Value {
 
 /// Generates documents of all kinds in the given version.
 fn any_document(at: &'static str) -> BoxedStrategy<Value> {
-    objects_of(&CRDS, at, known_here)
+    objects_of(&ROUND_TRIP.definitions, at, known_here)
         .prop_map(move |mut document| {
             shape_reference(&mut document, at);
             document
@@ -92,37 +82,20 @@ fn any_document(at: &'static str) -> BoxedStrategy<Value> {
 }
 
 proptest! {
-    // The seed is fixed: about one document in a thousand satisfies the schema of v1beta1 although
-    // validation would refuse it and v1beta2 cannot represent it.
-    #![proptest_config(ProptestConfig {
-        cases: 200,
-        rng_seed: RngSeed::Fixed(1),
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(round_trip::config())]
 
     #[test]
     fn preserves_v1beta2_documents_through_v1beta1(document in any_document("v1beta2")) {
-        let before = normalized_v1beta2(document);
-        let old = convert(before.clone(), &version("v1beta1")).unwrap();
-        prop_assert!(old["metadata"]["annotations"][CONVERSION_DATA].is_string());
-        prop_assert_eq!(object_errors(&CRDS, &old), Vec::<String>::new());
-        let back = convert(old, &version("v1beta2")).unwrap();
-        prop_assert_eq!(object_errors(&CRDS, &back), Vec::<String>::new());
-        prop_assert_eq!(normalized_v1beta2(back), before);
+        ROUND_TRIP.check_v1beta2(document)?;
     }
 
     #[test]
     fn preserves_v1beta1_documents_through_v1beta2(document in any_document("v1beta1")) {
-        let before = comparable(normalized_v1beta1(document));
+        let before = comparable(document.clone());
         // Only the schema of v1beta1 allows a control plane without a spec.
         prop_assume!(
             before["kind"] == "KubeadmControlPlaneTemplate" || before.get("spec").is_some()
         );
-        let new = convert(before.clone(), &version("v1beta2")).unwrap();
-        prop_assert_eq!(object_errors(&CRDS, &new), Vec::<String>::new());
-        let mut back = convert(new, &version("v1beta1")).unwrap();
-        prop_assert_eq!(object_errors(&CRDS, &back), Vec::<String>::new());
-        back["metadata"].as_object_mut().unwrap().remove("annotations");
-        prop_assert_eq!(comparable(normalized_v1beta1(back)), before);
+        ROUND_TRIP.check_v1beta1(document)?;
     }
 }

@@ -6,6 +6,8 @@
 //! fields that v1beta1 does not have.
 
 #[cfg(feature = "testing")]
+pub mod round_trip;
+#[cfg(feature = "testing")]
 pub mod samples;
 mod spec;
 mod status;
