@@ -90,6 +90,3 @@ impl Reconciler for ConfigReconciler {
         Ok(outcome?.requeue_within(self.rechecks.requeue_after(key, interval)))
     }
 }
-
-#[cfg(test)]
-mod stub_api_server;

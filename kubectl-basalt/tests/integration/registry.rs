@@ -25,11 +25,10 @@ const SOURCES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Files that set no current conditions: Events, conditions of v1beta1, and a stub for tests.
+/// Files that set no current conditions: Events, and conditions of v1beta1.
 const SKIPPED: &[&str] = &[
     "controlplane/status/events.rs",
     "controlplane/status/v1beta1.rs",
-    "stub_api_server.rs",
 ];
 
 /// Names in the sources that are not reasons. A new name in CamelCase belongs here or into

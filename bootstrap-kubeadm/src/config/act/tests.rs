@@ -1,4 +1,5 @@
-use clap::Parser;
+mod servers;
+
 use crypto::pki::KeyPair;
 use jiff::{SignedDuration, Timestamp};
 use kubeadm::{
@@ -6,14 +7,13 @@ use kubeadm::{
     pki::Purpose,
     token::Token,
 };
-use manager::{ProviderIdentity, cli::ManagerArgs};
 use rstest::rstest;
 
+use self::servers::{Failure, Servers};
 use super::{
     super::{
         decide::{decide, tests::facts},
         init_lock,
-        stub_api_server::{Failure, StubApiServer},
     },
     *,
 };
@@ -21,21 +21,17 @@ use super::{
 const CONFIG: &str = "/apis/bootstrap.cluster.x-k8s.io/v1beta2/namespaces/ns/kubeadmconfigs/m";
 const SECRETS: &str = "/api/v1/namespaces/ns/secrets";
 const DATA: &str = "/api/v1/namespaces/ns/secrets/m";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/ns/configmaps";
 const LOCK: &str = "/api/v1/namespaces/ns/configmaps/c-lock";
+const CLUSTER: &str = "/apis/cluster.x-k8s.io/v1beta2/namespaces/ns/clusters/c";
 const MACHINES: &str = "/apis/cluster.x-k8s.io/v1beta2/namespaces/ns/machines";
 const TOKENS: &str = "/workload/api/v1/namespaces/kube-system/secrets";
 const TTL: Duration = Duration::from_secs(900);
 
-#[derive(clap::Parser)]
-struct Flags {
-    #[command(flatten)]
-    manager: ManagerArgs,
-}
-
 /// Management cluster, workload cluster and actor. Each reconcile reads the config from the API
 /// server.
 struct World {
-    stub: StubApiServer,
+    servers: Servers,
     actor: Actor,
     change: Value,
     ca: KeyPair,
@@ -44,68 +40,48 @@ struct World {
 impl World {
     /// Creates a world for control plane machine `m` of cluster `c`. `change` is merged into the
     /// default facts.
-    async fn new(change: Value) -> Self {
-        let stub = StubApiServer::default();
-        let url = stub.serve().await;
+    fn new(mut change: Value) -> Self {
+        let servers = Servers::new();
+        let facts = facts(change.clone());
+        servers.put(CONFIG, json!(*facts.config));
+        servers.put(CLUSTER, json!(*facts.cluster));
+        servers.put(
+            &format!("{MACHINES}/m"),
+            json!({"kind": "Machine", "metadata": {"name": "m"}}),
+        );
+        // The API server chooses the UID.
+        let cluster = servers.get(CLUSTER).unwrap();
+        change["cluster"]["metadata"]["uid"] = cluster["metadata"]["uid"].clone();
         let ca = Purpose::ClusterCa
             .generate(EncryptionAlgorithm::EcdsaP256, None, Timestamp::now())
             .unwrap();
         let kubeconfig = kubeadm::kubeconfig::generate(
             "c",
-            &url,
+            "https://127.0.0.1:6443",
             &ca,
             EncryptionAlgorithm::EcdsaP256,
             Timestamp::now(),
         )
         .unwrap();
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), &kubeconfig).unwrap();
-        let flags = Flags::parse_from(["test", "--kubeconfig", file.path().to_str().unwrap()]);
-        let identity = ProviderIdentity {
-            name: "test",
-            provider: "test",
-            version: "0",
-            lease: "test",
-            field_manager: "test",
-        };
-        let manager = Manager::new(flags.manager, identity).await.unwrap();
-        let actor = Actor::new(&manager, Settings { token_ttl: TTL });
+        let actor = Actor::new(&servers.manager(), Settings { token_ttl: TTL });
         let world = Self {
-            stub,
+            servers,
             actor,
             change,
             ca,
         };
-        let facts = facts(world.change.clone());
-        world
-            .stub
-            .put(CONFIG, serde_json::to_value(facts.config.as_ref()).unwrap());
-        world.stub.put(
-            "/apis/cluster.x-k8s.io/v1beta2/namespaces/ns/clusters/c",
-            json!(*facts.cluster),
-        );
-        world.stub.put(
-            &format!("{MACHINES}/m"),
-            json!({"metadata": {"name": "m", "namespace": "ns"}}),
-        );
-        world.put_secret(
-            "c-kubeconfig",
-            &[(
-                "value",
-                &kubeconfig.replace(&url, &format!("{url}/workload")),
-            )],
-        );
+        world.put_secret("c-kubeconfig", &[("value", &kubeconfig)]);
         world
     }
 
     /// Creates a world in which the control plane is initialized and the machine joins as a worker.
-    async fn of_worker(change: Value) -> Self {
+    fn of_worker(change: Value) -> Self {
         let mut all = json!({
             "cluster": {"status": {"initialization": {"controlPlaneInitialized": true}}},
             "machine": {"metadata": {"labels": null}},
         });
         json_patch::merge(&mut all, &change);
-        let world = Self::new(all).await;
+        let world = Self::new(all);
         world.put_secret("c-ca", &[("tls.crt", &world.ca.certificate)]);
         world
     }
@@ -115,7 +91,7 @@ impl World {
             .iter()
             .map(|(key, value)| ((*key).to_owned(), bytes(value)))
             .collect();
-        self.stub.put(
+        self.servers.put(
             &format!("{SECRETS}/{name}"),
             json!({"metadata": {"name": name, "namespace": "ns"}, "type": "Opaque", "data": data}),
         );
@@ -124,7 +100,7 @@ impl World {
     /// Sets the config of the first machine as owner of a Secret, like Cluster API's own provider.
     fn own_by_config(&self, name: &str) {
         let path = format!("{SECRETS}/{name}");
-        let mut secret = self.stub.get(&path).unwrap();
+        let mut secret = self.servers.get(&path).unwrap();
         secret["metadata"]["ownerReferences"] = json!([{
             "apiVersion": "bootstrap.cluster.x-k8s.io/v1beta2",
             "kind": "KubeadmConfig",
@@ -132,13 +108,13 @@ impl World {
             "uid": "uid-first",
             "controller": true,
         }]);
-        self.stub.put(&path, secret);
+        self.servers.put(&path, secret);
     }
 
     fn facts(&self) -> Facts {
         let mut facts = facts(self.change.clone());
         let config: kubeadm::api::v1beta2::KubeadmConfig =
-            serde_json::from_value(self.stub.get(CONFIG).unwrap()).unwrap();
+            serde_json::from_value(self.servers.get(CONFIG).unwrap()).unwrap();
         facts.config = config.into();
         facts
     }
@@ -182,11 +158,11 @@ impl World {
     }
 
     fn boot_data(&self) -> String {
-        text(&self.stub.get(DATA).unwrap()["data"]["value"])
+        text(&self.servers.get(DATA).unwrap()["data"]["value"])
     }
 
     fn recorded_token(&self) -> Token {
-        let config = self.stub.get(CONFIG).unwrap();
+        let config = self.servers.get(CONFIG).unwrap();
         let token = config
             .pointer("/spec/joinConfiguration/discovery/bootstrapToken/token")
             .unwrap();
@@ -196,14 +172,14 @@ impl World {
     fn put_token(&self, token: &Token, age: i64) {
         let created = Timestamp::now() - SignedDuration::from_secs(age);
         let secret = token.secret(TTL, created);
-        self.stub.put(
+        self.servers.put(
             &format!("{TOKENS}/{}", token.secret_name()),
             serde_json::to_value(secret).unwrap(),
         );
     }
 
     fn writes(&self) -> Vec<String> {
-        self.stub
+        self.servers
             .requests()
             .into_iter()
             .filter(|request| !request.starts_with("GET"))
@@ -231,7 +207,7 @@ fn fast_keys() -> Value {
 
 #[tokio::test]
 async fn initializes_cluster_then_reads_only_its_secret() {
-    let mut world = World::new(fast_keys()).await;
+    let mut world = World::new(fast_keys());
     let (outcome, status) = world.reconcile().await;
     assert_eq!(outcome.unwrap(), Outcome::AwaitChange);
     assert_eq!(
@@ -241,10 +217,10 @@ async fn initializes_cluster_then_reads_only_its_secret() {
         ),
         (("True", ""), "m")
     );
-    let lock = world.stub.get(LOCK).unwrap();
+    let lock = world.servers.get(LOCK).unwrap();
     assert_eq!(lock["data"]["lock-information"], "{\"machineName\":\"m\"}");
     for name in ["c-ca", "c-etcd", "c-proxy", "c-sa"] {
-        let secret = world.stub.get(&format!("{SECRETS}/{name}")).unwrap();
+        let secret = world.servers.get(&format!("{SECRETS}/{name}")).unwrap();
         assert!(
             world
                 .boot_data()
@@ -252,19 +228,19 @@ async fn initializes_cluster_then_reads_only_its_secret() {
             "{name}"
         );
     }
-    let config = world.stub.get(CONFIG).unwrap();
+    let config = world.servers.get(CONFIG).unwrap();
     assert_eq!(
         config["spec"]["clusterConfiguration"]["controlPlaneEndpoint"],
         "10.0.0.1:6443"
     );
-    world.stub.requests();
+    world.servers.requests();
     world.reconcile().await.0.unwrap();
-    assert_eq!(world.stub.requests(), [format!("GET {DATA}")]);
+    assert_eq!(world.servers.requests(), [format!("GET {DATA}")]);
     let runs =
         json!({"machine": {"status": {"initialization": {"infrastructureProvisioned": true}}}});
     json_patch::merge(&mut world.change, &runs);
     world.reconcile().await.0.unwrap();
-    assert_eq!(world.stub.requests(), [format!("GET {DATA}")]);
+    assert_eq!(world.servers.requests(), [format!("GET {DATA}")]);
 }
 
 #[tokio::test]
@@ -273,17 +249,17 @@ async fn restores_owner_and_label_of_data_secret() {
         json!({"machine": {"status": {"initialization": {"infrastructureProvisioned": true}}}});
     let mut change = fast_keys();
     json_patch::merge(&mut change, &runs);
-    let world = World::new(change).await;
+    let world = World::new(change);
     world.reconcile_until_stable().await;
     world.reconcile().await.0.unwrap();
-    let before = world.stub.get(DATA).unwrap();
+    let before = world.servers.get(DATA).unwrap();
     let mut stripped = before.clone();
     for field in ["ownerReferences", "labels"] {
         stripped["metadata"][field] = Value::Null;
     }
-    world.stub.put(DATA, stripped);
+    world.servers.put(DATA, stripped);
     world.reconcile().await.0.unwrap();
-    let after = world.stub.get(DATA).unwrap();
+    let after = world.servers.get(DATA).unwrap();
     for field in ["ownerReferences", "labels"] {
         assert_eq!(after["metadata"][field], before["metadata"][field]);
     }
@@ -292,11 +268,11 @@ async fn restores_owner_and_label_of_data_secret() {
 /// Otherwise no machine would initialize the cluster.
 #[tokio::test]
 async fn releases_lock_when_bootstrap_data_is_too_large() {
-    let world = World::new(fast_keys()).await;
+    let world = World::new(fast_keys());
     let large = "x".repeat(1 << 20);
-    let mut config = world.stub.get(CONFIG).unwrap();
+    let mut config = world.servers.get(CONFIG).unwrap();
     config["spec"]["files"] = json!([{"path": "/a", "content": large}]);
-    world.stub.put(CONFIG, config.clone());
+    world.servers.put(CONFIG, config.clone());
     let (outcome, status) = world.reconcile().await;
     assert_eq!(outcome.unwrap_err().category, ErrorCategory::Terminal);
     assert!(
@@ -304,31 +280,28 @@ async fn releases_lock_when_bootstrap_data_is_too_large() {
             .1
             .starts_with("the bootstrap data has ")
     );
-    assert!(world.stub.get(LOCK).is_none());
+    assert!(world.servers.get(LOCK).is_none());
     let events = world
-        .stub
-        .paths("/apis/events.k8s.io/v1/namespaces/ns/events");
+        .servers
+        .list("/apis/events.k8s.io/v1/namespaces/ns/events");
     assert_eq!(events.len(), 1);
-    assert_eq!(
-        world.stub.get(&events[0]).unwrap()["reason"],
-        "DataSecretGenerationFailed"
-    );
+    assert_eq!(events[0]["reason"], "DataSecretGenerationFailed");
     config["spec"]["files"] = json!([]);
     config["spec"]["clusterConfiguration"]["controlPlaneEndpoint"] = json!("10.0.0.1:6443");
-    world.stub.put(CONFIG, config);
+    world.servers.put(CONFIG, config);
     world.reconcile_until_stable().await;
-    assert!(world.stub.get(LOCK).is_some());
+    assert!(world.servers.get(LOCK).is_some());
 }
 
 #[tokio::test]
 async fn releases_lock_when_quota_forbids_certificate_endpoint_or_bootstrap_data() {
     for write in 1..=6 {
-        let world = World::new(fast_keys()).await;
-        world.stub.fail_at(write, Failure::Forbidden);
+        let world = World::new(fast_keys());
+        world.servers.fail_at(write, Failure::Forbidden);
         assert!(world.reconcile().await.0.unwrap_err().is_rejected());
-        assert!(world.stub.get(LOCK).is_none(), "{write}");
+        assert!(world.servers.get(LOCK).is_none(), "{write}");
         world.reconcile_until_stable().await;
-        assert!(world.stub.get(LOCK).is_some(), "{write}");
+        assert!(world.servers.get(LOCK).is_some(), "{write}");
     }
 }
 
@@ -344,12 +317,12 @@ async fn releases_lock_when_quota_forbids_certificate_endpoint_or_bootstrap_data
 async fn releases_lock_when_certificate_of_user_is(#[case] etcd: Value, #[case] problem: &str) {
     let mut change = fast_keys();
     change["config"]["spec"]["clusterConfiguration"]["etcd"] = etcd;
-    let world = World::new(change).await;
+    let world = World::new(change);
     world.put_secret("c-proxy", &[("tls.key", "K")]);
     let (outcome, status) = world.reconcile().await;
     assert_eq!(outcome.unwrap(), Outcome::Requeue(WAIT_FOR_INPUT));
     assert_eq!(condition(&status, "CertificatesAvailable").1, problem);
-    assert!(world.stub.get(LOCK).is_none());
+    assert!(world.servers.get(LOCK).is_none());
 }
 
 #[tokio::test]
@@ -357,7 +330,7 @@ async fn keeps_condition_of_pool_when_token_rotation_fails() {
     let world = pool(1).await;
     let token = world.recorded_token();
     world.put_token(&token, 500);
-    world.stub.fail_at(0, Failure::Rejected);
+    world.servers.fail_at(0, Failure::Rejected);
     let (outcome, status) = world.reconcile().await;
     assert!(outcome.is_err());
     assert_eq!(condition(&status, "DataSecretAvailable").0, "True");
@@ -371,10 +344,10 @@ async fn init_survives_crash_at_every_write(
     #[values(Failure::Rejected, Failure::ResponseLost)] failure: Failure,
 ) {
     for write in 0.. {
-        let world = World::new(fast_keys()).await;
-        world.stub.fail_at(write, failure);
+        let world = World::new(fast_keys());
+        world.servers.fail_at(write, failure);
         let _ = world.reconcile().await;
-        if !world.stub.stop_failing() {
+        if !world.servers.stop_failing() {
             assert!(
                 write >= 8,
                 "writes: lock, four certificates, endpoint, data, status"
@@ -383,7 +356,7 @@ async fn init_survives_crash_at_every_write(
         }
         world.reconcile_until_stable().await;
         for name in ["c-ca", "c-etcd", "c-proxy", "c-sa"] {
-            let secret = world.stub.get(&format!("{SECRETS}/{name}")).unwrap();
+            let secret = world.servers.get(&format!("{SECRETS}/{name}")).unwrap();
             let certificate = text(&secret["data"]["tls.crt"]);
             assert!(
                 world
@@ -403,12 +376,12 @@ async fn join_survives_crash_at_every_write(
     #[values(Failure::Rejected, Failure::ResponseLost)] failure: Failure,
 ) {
     for write in 0.. {
-        let world = World::of_worker(json!({})).await;
-        world.stub.fail_at(write, failure);
+        let world = World::of_worker(json!({}));
+        world.servers.fail_at(write, failure);
         for _ in 0..3 {
             let _ = world.reconcile().await;
         }
-        if !world.stub.stop_failing() {
+        if !world.servers.stop_failing() {
             assert!(write >= 4, "writes: token, spec, data, status");
             return;
         }
@@ -422,7 +395,7 @@ async fn join_survives_crash_at_every_write(
         );
         assert!(
             world
-                .stub
+                .servers
                 .get(&format!("{TOKENS}/{}", token.secret_name()))
                 .is_some(),
             "{failure:?} {write}"
@@ -432,24 +405,24 @@ async fn join_survives_crash_at_every_write(
 
 #[tokio::test]
 async fn records_one_token_before_creating_bootstrap_data() {
-    let world = World::of_worker(json!({})).await;
+    let world = World::of_worker(json!({}));
     let (outcome, _) = world.reconcile().await;
     assert_eq!(outcome.unwrap(), Outcome::Requeue(WAIT_FOR_RECORD));
-    assert!(world.stub.get(DATA).is_none());
+    assert!(world.servers.get(DATA).is_none());
     let token = world.recorded_token();
     world
-        .stub
+        .servers
         .put(LOCK, json!({"metadata": {"name": "c-lock"}}));
     let (outcome, status) = world.reconcile().await;
     assert_eq!(outcome.unwrap(), Outcome::Requeue(TTL / 3));
     assert_eq!(condition(&status, "Ready"), ("True", ""));
     assert_eq!(world.recorded_token(), token);
-    assert_eq!(world.stub.paths(TOKENS).len(), 1);
+    assert_eq!(world.servers.list(TOKENS).len(), 1);
     assert!(
-        world.stub.get(LOCK).is_none(),
+        world.servers.get(LOCK).is_none(),
         "the cluster is initialized, so the lock must be released"
     );
-    let config = world.stub.get(CONFIG).unwrap();
+    let config = world.servers.get(CONFIG).unwrap();
     assert_eq!(config.pointer("/spec/joinConfiguration/controlPlane"), None);
 }
 
@@ -457,8 +430,7 @@ async fn records_one_token_before_creating_bootstrap_data() {
 async fn records_control_plane_join_in_spec() {
     let world = World::of_worker(
         json!({"machine": {"metadata": {"labels": {"cluster.x-k8s.io/control-plane": ""}}}}),
-    )
-    .await;
+    );
     for name in ["c-ca", "c-etcd", "c-proxy", "c-sa"] {
         world.put_secret(
             name,
@@ -466,7 +438,7 @@ async fn records_control_plane_join_in_spec() {
         );
     }
     world.reconcile_until_stable().await;
-    let config = world.stub.get(CONFIG).unwrap();
+    let config = world.servers.get(CONFIG).unwrap();
     assert_eq!(
         config.pointer("/spec/joinConfiguration/controlPlane"),
         Some(&json!({}))
@@ -480,14 +452,14 @@ async fn records_control_plane_join_in_spec() {
 
 #[tokio::test]
 async fn waits_for_lock_until_its_holder_is_deleted() {
-    let world = World::new(fast_keys()).await;
-    world.stub.put(
+    let world = World::new(fast_keys());
+    world.servers.put(
         LOCK,
         serde_json::to_value(init_lock::held_by(&world.facts().cluster, "other")).unwrap(),
     );
-    world.stub.put(
+    world.servers.put(
         &format!("{MACHINES}/other"),
-        json!({"metadata": {"name": "other", "namespace": "ns"}}),
+        json!({"kind": "Machine", "metadata": {"name": "other"}}),
     );
     let (outcome, status) = world.reconcile().await;
     assert_eq!(outcome.unwrap(), Outcome::Requeue(WAIT_FOR_INIT));
@@ -496,50 +468,47 @@ async fn waits_for_lock_until_its_holder_is_deleted() {
         "Waiting for Machine other to initialize the control plane",
     );
     assert_eq!(condition(&status, "DataSecretAvailable"), waits);
-    assert!(world.stub.get(LOCK).is_some() && world.stub.get(DATA).is_none());
-    world.stub.remove(&format!("{MACHINES}/other"));
+    assert!(world.servers.get(LOCK).is_some() && world.servers.get(DATA).is_none());
+    world.servers.remove(&format!("{MACHINES}/other"));
     world.reconcile().await.0.unwrap();
     assert!(
-        world.stub.get(LOCK).is_none(),
+        world.servers.get(LOCK).is_none(),
         "a stale lock is removed, and acquired by the next reconcile"
     );
     world.reconcile().await.0.unwrap();
-    assert!(world.stub.get(DATA).is_some());
+    assert!(world.servers.get(DATA).is_some());
 }
 
 /// A slow reconcile may find the lock free again, as it is released after the cluster has been
 /// initialized.
 #[tokio::test]
 async fn returns_lock_when_cluster_is_already_initialized() {
-    let world = World::new(fast_keys()).await;
+    let world = World::new(fast_keys());
     let initialized = json!({"initialization": {"controlPlaneInitialized": true}});
     let cluster =
-        json!({"metadata": {"name": "c", "namespace": "ns"}, "spec": {}, "status": initialized});
-    world.stub.put(
-        "/apis/cluster.x-k8s.io/v1beta2/namespaces/ns/clusters/c",
-        cluster,
-    );
+        json!({"kind": "Cluster", "metadata": {"name": "c"}, "spec": {}, "status": initialized});
+    world.servers.put(CLUSTER, cluster);
     let (outcome, status) = world.reconcile().await;
     assert_eq!(outcome.unwrap(), Outcome::Requeue(WAIT_FOR_RECORD));
     assert_eq!(condition(&status, "DataSecretAvailable").0, "False");
-    assert!(world.stub.get(LOCK).is_none() && world.stub.get(DATA).is_none());
+    assert!(world.servers.get(LOCK).is_none() && world.servers.get(DATA).is_none());
 }
 
 /// Secrets owned by the config of a machine would be deleted together with the machine.
 #[tokio::test]
 async fn cluster_owns_certificate_secrets() {
-    let world = World::new(fast_keys()).await;
+    let world = World::new(fast_keys());
     world.reconcile_until_stable().await;
     let authority = format!("{SECRETS}/c-ca");
-    let secret = world.stub.get(&authority).unwrap();
+    let secret = world.servers.get(&authority).unwrap();
     let cluster = secret["metadata"]["ownerReferences"].clone();
     assert_eq!(cluster[0]["kind"], "Cluster");
     world.own_by_config("c-ca");
     let etcd = format!("{SECRETS}/c-etcd");
-    let mut brought = world.stub.get(&etcd).unwrap();
+    let mut brought = world.servers.get(&etcd).unwrap();
     brought["metadata"]["ownerReferences"] =
         json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "u", "uid": "u"}]);
-    world.stub.put(&etcd, brought.clone());
+    world.servers.put(&etcd, brought.clone());
     let facts = world.facts();
     world
         .actor
@@ -547,21 +516,21 @@ async fn cluster_owns_certificate_secrets() {
         .await
         .unwrap();
     assert_eq!(
-        world.stub.get(&authority).unwrap()["metadata"]["ownerReferences"],
+        world.servers.get(&authority).unwrap()["metadata"]["ownerReferences"],
         cluster
     );
     assert_eq!(
-        world.stub.get(&etcd).unwrap()["metadata"]["ownerReferences"],
+        world.servers.get(&etcd).unwrap()["metadata"]["ownerReferences"],
         brought["metadata"]["ownerReferences"]
     );
     // The cache must not hide that the Secret was deleted.
-    world.stub.remove(&authority);
+    world.servers.remove(&authority);
     world
         .actor
         .find_or_create_certificates(&facts)
         .await
         .unwrap();
-    let recreated = world.stub.get(&authority).unwrap();
+    let recreated = world.servers.get(&authority).unwrap();
     assert_ne!(recreated["data"]["tls.crt"], secret["data"]["tls.crt"]);
 }
 
@@ -579,7 +548,7 @@ async fn certificates_of_first_config_in_running_cluster(
     #[case] reads: usize,
 ) {
     let machine = json!({"spec": {"bootstrap": {"dataSecretName": "m"}}});
-    let world = World::new(json!({"machine": machine, "cluster": {"spec": spec}})).await;
+    let world = World::new(json!({"machine": machine, "cluster": {"spec": spec}}));
     let names = ["m", "c-ca", "c-etcd", "c-proxy", "c-sa"];
     for name in names {
         world.put_secret(name, &[]);
@@ -587,22 +556,22 @@ async fn certificates_of_first_config_in_running_cluster(
     }
     world.reconcile().await.0.unwrap();
     for name in &names[1..] {
-        let secret = world.stub.get(&format!("{SECRETS}/{name}")).unwrap();
+        let secret = world.servers.get(&format!("{SECRETS}/{name}")).unwrap();
         assert_eq!(
             secret["metadata"]["ownerReferences"][0]["kind"], owner,
             "{name}"
         );
     }
     let read = |request: &&String| request.starts_with(&format!("GET {SECRETS}/c-"));
-    assert_eq!(world.stub.requests().iter().filter(read).count(), reads);
+    assert_eq!(world.servers.requests().iter().filter(read).count(), reads);
     world.reconcile().await.0.unwrap();
-    assert_eq!(world.stub.requests(), [format!("GET {DATA}")]);
+    assert_eq!(world.servers.requests(), [format!("GET {DATA}")]);
 }
 
 #[tokio::test]
 async fn reports_invalid_lock_and_keeps_it() {
-    let world = World::new(fast_keys()).await;
-    world.stub.put(
+    let world = World::new(fast_keys());
+    world.servers.put(
         LOCK,
         json!({"metadata": {"name": "c-lock"}, "data": {"lock-information": "?"}}),
     );
@@ -612,7 +581,7 @@ async fn reports_invalid_lock_and_keeps_it() {
             .1
             .starts_with("ConfigMap c-lock does not name the Machine")
     );
-    assert!(world.stub.get(LOCK).is_some());
+    assert!(world.servers.get(LOCK).is_some());
 }
 
 #[tokio::test]
@@ -620,11 +589,11 @@ async fn reports_missing_secret_until_it_exists() {
     let file = json!({"path": "/a", "contentFrom": {"secret": {"name": "files", "key": "k"}}});
     for (world, takes) in [
         (
-            World::new(json!({"config": {"spec": {"files": [file]}}})).await,
-            LOCK,
+            World::new(json!({"config": {"spec": {"files": [file]}}})),
+            CONFIG_MAPS,
         ),
         (
-            World::of_worker(json!({"config": {"spec": {"files": [file]}}})).await,
+            World::of_worker(json!({"config": {"spec": {"files": [file]}}})),
             TOKENS,
         ),
     ] {
@@ -633,7 +602,7 @@ async fn reports_missing_secret_until_it_exists() {
         let missing = ("False", "files[0].contentFrom: Secret files does not exist");
         assert_eq!(condition(&status, "DataSecretAvailable"), missing);
         assert!(
-            world.stub.paths(takes).is_empty(),
+            world.servers.list(takes).is_empty(),
             "no lock or token is created for an invalid config"
         );
         world.put_secret("files", &[("other", "x")]);
@@ -651,8 +620,8 @@ async fn reports_missing_secret_until_it_exists() {
 async fn invalid_version_is_terminal_and_takes_no_lock_or_token() {
     let bad = json!({"machine": {"spec": {"version": "latest"}}});
     for (world, takes) in [
-        (World::new(bad.clone()).await, LOCK),
-        (World::of_worker(bad).await, TOKENS),
+        (World::new(bad.clone()), CONFIG_MAPS),
+        (World::of_worker(bad), TOKENS),
     ] {
         let (outcome, status) = world.reconcile().await;
         assert_eq!(outcome.unwrap_err().category, ErrorCategory::Terminal);
@@ -662,7 +631,7 @@ async fn invalid_version_is_terminal_and_takes_no_lock_or_token() {
                 .starts_with("Machine spec.version: ")
         );
         assert_eq!(status.observed_generation, None);
-        assert!(world.stub.paths(takes).is_empty());
+        assert!(world.servers.list(takes).is_empty());
     }
 }
 
@@ -671,14 +640,14 @@ async fn reports_missing_and_incomplete_certificates() {
     let managed = json!({
         "cluster": {"spec": {"controlPlaneRef": {"apiGroup": "g", "kind": "K", "name": "k"}}},
     });
-    let world = World::new(managed).await;
+    let world = World::new(managed);
     let (_, status) = world.reconcile().await;
     assert_eq!(
         condition(&status, "CertificatesAvailable"),
         ("Unknown", "Secret c-ca does not exist")
     );
     assert!(
-        world.stub.get(LOCK).is_none(),
+        world.servers.get(LOCK).is_none(),
         "the lock is not acquired before the control plane provider has created the certificates"
     );
     world.put_secret("c-ca", &[("tls.crt", "C"), ("tls.key", "K")]);
@@ -695,7 +664,7 @@ async fn reports_missing_and_incomplete_certificates() {
 
 #[tokio::test]
 async fn retries_when_ca_is_invalid() {
-    let world = World::of_worker(json!({})).await;
+    let world = World::of_worker(json!({}));
     world.put_secret("c-ca", &[("tls.crt", "no PEM")]);
     let (outcome, status) = world.reconcile().await;
     assert_eq!(
@@ -707,12 +676,12 @@ async fn retries_when_ca_is_invalid() {
             .1
             .starts_with("Secret c-ca, tls.crt: ")
     );
-    assert!(world.stub.paths(TOKENS).is_empty());
+    assert!(world.servers.list(TOKENS).is_empty());
 }
 
 #[tokio::test]
 async fn reports_secret_of_another_owner_and_keeps_it() {
-    let world = World::new(fast_keys()).await;
+    let world = World::new(fast_keys());
     let owner = json!([{
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -720,7 +689,7 @@ async fn reports_secret_of_another_owner_and_keeps_it() {
         "uid": "x",
         "controller": true,
     }]);
-    world.stub.put(
+    world.servers.put(
         DATA,
         json!({"metadata": {"name": "m", "ownerReferences": owner}, "data": {"value": "eA=="}}),
     );
@@ -736,32 +705,31 @@ async fn reports_secret_of_another_owner_and_keeps_it() {
     assert_eq!(condition(&status, "DataSecretAvailable"), expected);
     assert_eq!(world.boot_data(), "x");
     assert!(
-        world.stub.get(LOCK).is_none(),
+        world.servers.get(LOCK).is_none(),
         "another machine may initialize the cluster"
     );
-    world.stub.remove(DATA);
+    world.servers.remove(DATA);
     world.reconcile_until_stable().await;
 }
 
 #[tokio::test]
 async fn recreates_data_secret_deleted_before_boot() {
-    let world = World::of_worker(json!({})).await;
+    let world = World::of_worker(json!({}));
     world.reconcile_until_stable().await;
     let before = world.boot_data();
     let token = world.recorded_token();
-    world.stub.remove(DATA);
+    world.servers.remove(DATA);
     world.reconcile().await.0.unwrap();
     assert_eq!((world.boot_data(), world.recorded_token()), (before, token));
 }
 
 #[tokio::test]
 async fn restores_status_and_secret_owner_after_move() {
-    let world =
-        World::new(json!({"machine": {"spec": {"bootstrap": {"dataSecretName": "m"}}}})).await;
-    world.stub.put(
+    let world = World::new(json!({"machine": {"spec": {"bootstrap": {"dataSecretName": "m"}}}}));
+    world.servers.put(
         DATA,
         json!({
-            "metadata": {"name": "m", "namespace": "ns", "uid": "u-data"},
+            "metadata": {"name": "m", "namespace": "ns"},
             "data": {"value": "eA=="},
         }),
     );
@@ -774,8 +742,11 @@ async fn restores_status_and_secret_owner_after_move() {
         ),
         (("True", ""), "m")
     );
-    let secret = world.stub.get(DATA).unwrap();
-    assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], "u-config");
+    let secret = world.servers.get(DATA).unwrap();
+    assert_eq!(
+        secret["metadata"]["ownerReferences"][0]["uid"],
+        world.facts().config.uid().unwrap()
+    );
     assert_eq!(secret["data"]["value"], "eA==");
 }
 
@@ -785,7 +756,7 @@ async fn restores_status_and_secret_owner_after_move() {
 #[case::expired(2000, true)]
 #[tokio::test]
 async fn extends_token_after_a_sixth_of_its_ttl(#[case] age: i64, #[case] extended: bool) {
-    let world = World::of_worker(json!({})).await;
+    let world = World::of_worker(json!({}));
     world.reconcile_until_stable().await;
     let token = world.recorded_token();
     world.put_token(&token, age);
@@ -800,7 +771,7 @@ async fn extends_token_after_a_sixth_of_its_ttl(#[case] age: i64, #[case] extend
         vec![]
     };
     assert_eq!(world.writes(), expected);
-    let end: Timestamp = text(&world.stub.get(&path).unwrap()["data"]["expiration"])
+    let end: Timestamp = text(&world.servers.get(&path).unwrap()["data"]["expiration"])
         .parse()
         .unwrap();
     assert_eq!(
@@ -811,11 +782,11 @@ async fn extends_token_after_a_sixth_of_its_ttl(#[case] age: i64, #[case] extend
 
 #[tokio::test]
 async fn reports_deleted_token_of_machine_without_replacing_it() {
-    let world = World::of_worker(json!({})).await;
+    let world = World::of_worker(json!({}));
     world.reconcile_until_stable().await;
     let token = world.recorded_token();
     world
-        .stub
+        .servers
         .remove(&format!("{TOKENS}/{}", token.secret_name()));
     let (outcome, status) = world.reconcile().await;
     assert!(matches!(
@@ -827,7 +798,7 @@ async fn reports_deleted_token_of_machine_without_replacing_it() {
             .1
             .ends_with("delete the Machine to replace it")
     );
-    assert!(world.stub.paths(TOKENS).is_empty() && world.recorded_token() == token);
+    assert!(world.servers.list(TOKENS).is_empty() && world.recorded_token() == token);
     // The token was restored, so the error disappears.
     world.put_token(&token, 0);
     assert_eq!(condition(&world.reconcile().await.1, "Ready"), ("True", ""));
@@ -835,12 +806,12 @@ async fn reports_deleted_token_of_machine_without_replacing_it() {
 
 #[tokio::test]
 async fn reports_invalid_token_expiration() {
-    let world = World::of_worker(json!({})).await;
+    let world = World::of_worker(json!({}));
     world.reconcile_until_stable().await;
     let path = format!("{TOKENS}/{}", world.recorded_token().secret_name());
-    let mut secret = world.stub.get(&path).unwrap();
+    let mut secret = world.servers.get(&path).unwrap();
     secret["data"]["expiration"] = bytes("soon");
-    world.stub.put(&path, secret);
+    world.servers.put(&path, secret);
     let (_, status) = world.reconcile().await;
     assert!(
         condition(&status, "DataSecretAvailable")
@@ -851,8 +822,8 @@ async fn reports_invalid_token_expiration() {
 
 #[tokio::test]
 async fn waits_for_unreachable_workload_cluster() {
-    let world = World::of_worker(json!({})).await;
-    world.stub.remove(&format!("{SECRETS}/c-kubeconfig"));
+    let world = World::of_worker(json!({}));
+    world.servers.remove(&format!("{SECRETS}/c-kubeconfig"));
     let (outcome, status) = world.reconcile().await;
     assert!(matches!(
         outcome.unwrap_err().category,
@@ -880,39 +851,11 @@ async fn template_uses_control_plane_version() {
     let world = World::of_worker(json!({
         "config": {"spec": {"files": [file]}},
         "cluster": {"spec": {"controlPlaneRef": reference}},
-    }))
-    .await;
-    let version =
-        json!({"groupVersion": "controlplane.cluster.x-k8s.io/v1beta2", "version": "v1beta2"});
-    world.stub.put_document(
-        "/apis",
-        json!({
-            "kind": "APIGroupList",
-            "groups": [{
-                "name": "controlplane.cluster.x-k8s.io",
-                "versions": [version],
-                "preferredVersion": version,
-            }],
-        }),
-    );
-    world.stub.put_document(
-        "/apis/controlplane.cluster.x-k8s.io/v1beta2",
-        json!({
-            "kind": "APIResourceList",
-            "groupVersion": "controlplane.cluster.x-k8s.io/v1beta2",
-            "resources": [{
-                "name": "kubeadmcontrolplanes",
-                "singularName": "",
-                "namespaced": true,
-                "kind": "KubeadmControlPlane",
-                "verbs": ["get", "list", "watch", "create"],
-            }],
-        }),
-    );
+    }));
     let (_, status) = world.reconcile().await;
     let missing = "files[0].contentFormat: KubeadmControlPlane k does not exist";
     assert_eq!(condition(&status, "DataSecretAvailable").1, missing);
-    world.stub.put(
+    world.servers.put(
         "/apis/controlplane.cluster.x-k8s.io/v1beta2/namespaces/ns/kubeadmcontrolplanes/k",
         json!({
             "apiVersion": "controlplane.cluster.x-k8s.io/v1beta2",
@@ -927,7 +870,7 @@ async fn template_uses_control_plane_version() {
 
 #[tokio::test]
 async fn updates_only_status_of_paused_config() {
-    let world = World::new(json!({"cluster": {"spec": {"paused": true}}})).await;
+    let world = World::new(json!({"cluster": {"spec": {"paused": true}}}));
     world.reconcile().await.0.unwrap();
     assert_eq!(world.writes(), [format!("PATCH {CONFIG}/status")]);
     let config = world.facts().config;
@@ -950,7 +893,7 @@ async fn pool(nodes: usize) -> World {
         },
         "status": {"nodeRefs": nodes},
     });
-    let world = World::of_worker(json!({"pool": pool})).await;
+    let world = World::of_worker(json!({"pool": pool}));
     world.reconcile_until_stable().await;
     world
 }
@@ -977,7 +920,9 @@ async fn rotates_pool_token_after_half_its_ttl(
     assert_eq!(world.recorded_token() != token, replaced);
     assert_eq!(world.boot_data() != before, replaced);
     assert!(world.boot_data().contains(&world.recorded_token().expose()));
-    let old = world.stub.get(&format!("{TOKENS}/{}", token.secret_name()));
+    let old = world
+        .servers
+        .get(&format!("{TOKENS}/{}", token.secret_name()));
     assert!(
         old.is_some(),
         "machines that are booting still join with it"
@@ -991,13 +936,13 @@ async fn replaces_deleted_pool_token_after_crash_at_every_write() {
             let world = pool(0).await;
             let token = world.recorded_token();
             world
-                .stub
+                .servers
                 .remove(&format!("{TOKENS}/{}", token.secret_name()));
-            world.stub.fail_at(write, failure);
+            world.servers.fail_at(write, failure);
             for _ in 0..2 {
                 let _ = world.reconcile().await;
             }
-            let failed = world.stub.stop_failing();
+            let failed = world.servers.stop_failing();
             for _ in 0..3 {
                 let _ = world.reconcile().await;
             }
@@ -1008,7 +953,7 @@ async fn replaces_deleted_pool_token_after_crash_at_every_write() {
             );
             assert!(
                 world
-                    .stub
+                    .servers
                     .get(&format!("{TOKENS}/{}", fresh.secret_name()))
                     .is_some()
             );
