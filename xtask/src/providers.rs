@@ -163,7 +163,7 @@ mod tests {
     }
 
     /// clusterctl replaces Cluster API's own kubeadm providers, and installs them again, only if
-    /// their release series are listed here and the minor versions are close. `docs/install.md`
+    /// their release series are listed here and the minor versions are close. `docs/release.md`
     /// explains the version numbers.
     #[test]
     fn kubeadm_providers_continue_release_series_of_cluster_api() {

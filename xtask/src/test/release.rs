@@ -209,7 +209,7 @@ pub fn is_signed() -> Result<()> {
     sign.current_dir(&directory).env("COSIGN_PASSWORD", "test");
     sign.args(["--net", "sh", "-ec", SCRIPT])
         .arg(&*paths::THIS_PROGRAM);
-    command::output(sign.arg(paths::workspace().join("docs/install.md"))).map(drop)
+    command::output(sign.arg(paths::workspace().join("docs/release.md"))).map(drop)
 }
 
 /// Runs the test of this program that cargo ignores, because it downloads packages and needs root.

@@ -14,7 +14,11 @@
 - page: docs/install.md
   skip: >-
     The scenario "a cluster manages itself with released images" installs a release with clusterctl. The other commands
-    need a container registry, a public URL, or pods.
+    need a container registry or pods.
+- page: docs/release.md
+  skip: The commands need a container registry or a public URL. The test of the signature runs that of cosign.
+- page: docs/connect-site.md
+  skip: The commands need the pod of the adapter, or a checkout.
 - page: docs/clusters.md
 - page: docs/operate.md
 - page: docs/upgrade.md
