@@ -8,8 +8,14 @@ use clap::ValueEnum;
 pub enum Need {
     /// For the commands of the manual.
     Jq,
-    /// For the health checks of Argo CD.
-    Lua,
+    /// Argo CD.
+    ArgoCd,
+    /// The Cluster API Operator.
+    Operator,
+    /// kube-state-metrics.
+    StateMetrics,
+    /// Prometheus, `HAProxy` and Redis.
+    Servers,
     /// skopeo, and a container registry.
     Registry,
     /// Flux's kustomize-controller.
@@ -48,7 +54,7 @@ impl Need {
     pub fn program(self) -> Option<&'static str> {
         match self {
             Self::Jq => Some("jq"),
-            Self::Lua => Some("lua5.1"),
+
             Self::Registry => Some("skopeo"),
             Self::Backup => Some("age"),
             Self::Minio => Some("minio"),

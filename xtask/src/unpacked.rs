@@ -1,7 +1,7 @@
 //! Debian packages that are extracted into the cache, because their installation would start
 //! services on this machine.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{env::consts::ARCH, fs, path::PathBuf, process::Command};
 
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
@@ -11,6 +11,19 @@ use crate::{command, paths, progress::Progress};
 /// Returns the path of the container registry of the Distribution project.
 pub fn registry(progress: &Progress) -> Result<PathBuf> {
     Ok(root("registry", "docker-registry", progress)?.join("usr/bin/docker-registry"))
+}
+
+/// Returns a command for Prometheus, promtool, `HAProxy` or Redis, by its path in Debian.
+pub fn server(path: &str, progress: &Progress) -> Result<Command> {
+    const PACKAGES: &str = "prometheus haproxy liblua5.3-0 libopentracing-c-wrapper0 \
+                            libopentracing1 redis-server redis-tools libjemalloc2 liblzf1";
+    let root = root("servers", PACKAGES, progress)?;
+    let mut command = Command::new(root.join(path));
+    command.env(
+        "LD_LIBRARY_PATH",
+        root.join(format!("usr/lib/{ARCH}-linux-gnu")),
+    );
+    Ok(command)
 }
 
 /// Returns a directory with the files of packages, which are separated by spaces. Downloads them if

@@ -9,7 +9,7 @@ use xtask::{
     packages,
     progress::Progress,
     releases,
-    toolchain::{self, Needs, Nodes, etcd},
+    toolchain::{self, Needs, Nodes, etcd, neighbours},
 };
 
 use super::{
@@ -77,9 +77,11 @@ pub fn provide_needs(
     }
     for need in Need::value_variants().iter().copied().filter(is_needed) {
         match need {
-            Need::Jq | Need::Lua => need.program().map_or(Ok(()), |program| {
-                packages::ensure_for_test(program, progress)
-            })?,
+            Need::Jq => packages::ensure_for_test("jq", progress)?,
+            Need::ArgoCd => _ = neighbours::program(&neighbours::ARGO_CD, progress)?,
+            Need::Operator => _ = neighbours::program(&neighbours::OPERATOR, progress)?,
+            Need::StateMetrics => _ = neighbours::program(&neighbours::STATE_METRICS, progress)?,
+            Need::Servers => _ = xtask::unpacked::server("usr/bin/prometheus", progress)?,
             Need::Registry => {
                 packages::ensure_for_test("skopeo", progress)?;
                 xtask::unpacked::registry(progress)?;

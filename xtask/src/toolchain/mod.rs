@@ -11,6 +11,7 @@ pub mod conformance;
 pub mod etcd;
 pub mod exact;
 mod installed;
+pub mod neighbours;
 mod selection;
 
 use std::{

@@ -157,7 +157,7 @@ impl Tier {
                     stored_versions::old_version_can_be_removed(&server),
                 ),
                 check(
-                    "managers with access to one namespace export all metrics of alerts",
+                    "managers with access to one namespace export their metrics",
                     async {
                         namespaced_metrics::metrics_exist(
                             &server,

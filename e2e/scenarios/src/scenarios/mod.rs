@@ -33,6 +33,7 @@ mod lost_quorum;
 mod machine_pool;
 mod manual;
 mod mistakes;
+mod neighbours;
 mod network_policy;
 mod options;
 mod outages;

@@ -42,7 +42,7 @@ pub struct Cluster {
 pub enum Endpoint {
     /// A load balancer of the site.
     LoadBalancer,
-    /// The control plane machines themselves.
+    /// The control plane machines themselves, or a program of the scenario.
     VirtualAddress,
 }
 

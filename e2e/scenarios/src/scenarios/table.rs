@@ -6,8 +6,8 @@ use xtask::needs::Need;
 use super::{
     air_gap, bad_input, chinese_names, class, clusterctl, crashes, debian_host, default_template,
     earlier_releases, external, first_workload, flavors, gitops, guards, in_place, installer,
-    kubernetes_tests, lifecycle, lost_quorum, machine_pool, manual, mistakes, outages, outdated,
-    qemu, recovery, remediation, rotation,
+    kubernetes_tests, lifecycle, lost_quorum, machine_pool, manual, mistakes, neighbours, outages,
+    outdated, qemu, recovery, remediation, rotation,
     scenario::{Cluster, Endpoint, Scenario, Variant, When},
     self_hosted, site_differences, takeover, teams, upgrade,
     upstream::{self, Spec},
@@ -291,7 +291,7 @@ pub const SCENARIOS: &[Scenario] = &[
         variants: &[Variant {
             guests: Guests::Memory,
             when: When::InTurn,
-            needs: &[Need::Lua, Need::Flux],
+            needs: &[Need::Flux],
         }],
         function: one_cluster!(gitops::run),
     },
@@ -819,6 +819,71 @@ pub const SCENARIOS: &[Scenario] = &[
         clusters: &[],
         variants: &[installer::VARIANT],
         function: |context| Box::pin(installer::kills::run(context.environment, context.progress)),
+    },
+    Scenario {
+        name: "neighbours: Prometheus evaluates the alerts and the dashboard",
+        clusters: &[Cluster {
+            index: 89,
+            control_plane: 1,
+            workers: 1,
+            namespace: "monitored",
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::Soak,
+            needs: &[Need::Servers, Need::StateMetrics],
+        }],
+        function: one_cluster!(neighbours::monitoring::run),
+    },
+    Scenario {
+        name: "neighbours: Argo CD creates, upgrades and prunes a cluster",
+        clusters: &[Cluster {
+            index: 90,
+            control_plane: 1,
+            workers: 1,
+            namespace: "argo",
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::Soak,
+            needs: &[Need::Servers, Need::ArgoCd],
+        }],
+        function: one_cluster!(neighbours::argo_cd::run),
+    },
+    Scenario {
+        name: "neighbours: the Cluster API Operator installs the providers",
+        clusters: &[Cluster {
+            index: 91,
+            control_plane: 1,
+            workers: 1,
+            namespace: "operated",
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::Soak,
+            needs: &[Need::Operator],
+        }],
+        function: one_cluster!(neighbours::operator::run),
+    },
+    Scenario {
+        name: "neighbours: HAProxy serves a rollout",
+        clusters: &[Cluster {
+            index: 92,
+            control_plane: 3,
+            workers: 1,
+            namespace: "haproxy",
+            endpoint: Endpoint::VirtualAddress,
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Sandbox,
+            when: When::Soak,
+            needs: &[Need::Servers],
+        }],
+        function: one_cluster!(neighbours::haproxy::run),
     },
     Scenario {
         name: "a first workload keeps its volumes and its address",

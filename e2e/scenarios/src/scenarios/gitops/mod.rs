@@ -1,6 +1,5 @@
 //! The real Flux manages a cluster of the default template, with `force`, `prune` and `wait`.
 
-mod argo_cd;
 mod flux;
 
 use std::{collections::BTreeMap, fs, time::Duration};
@@ -47,7 +46,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
 
     let stage = progress.stage("Flux: create");
     let revision = flux.commit(&objects).await?;
-    wait_for_progress(environment, &shape).await?;
     stage.done(applied(environment, &shape, &flux, &revision).await?);
 
     let stage = progress.stage("Flux: upgrade");
@@ -63,7 +61,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     objects.remove(0);
     rename_templates(&mut objects, &shape.version);
     let revision = flux.commit(&objects).await?;
-    wait_for_progress(environment, &shape).await?;
     stage.done(applied(environment, &shape, &flux, &revision).await?);
 
     let stage = progress.stage("Flux: fewer workers and entries");
@@ -149,26 +146,6 @@ fn rename_templates(objects: &mut [Value], suffix: &str) {
     }
 }
 
-/// Waits until Argo CD would show that the control plane is not complete.
-async fn wait_for_progress(environment: &Environment, shape: &Shape) -> Result<()> {
-    wait::until(TIMEOUT, async || {
-        let health = argo_cd::health(environment, shape).await?;
-        let names = [
-            format!("Cluster/{}", shape.name),
-            format!("KubeadmControlPlane/{}-control-plane", shape.name),
-        ];
-        let is_progressing = names.iter().all(|name| {
-            health
-                .get(name)
-                .is_some_and(|health| health == "Progressing")
-        });
-        Ok(wait::met(is_progressing, || {
-            format!("Argo CD would show {health:?}")
-        }))
-    })
-    .await
-}
-
 /// Waits until Flux reports that a revision is ready. At that moment, all machines must be as
 /// desired.
 async fn applied(
@@ -185,11 +162,6 @@ async fn applied(
     ensure!(
         are_current && steps::are_available(&machines, shape),
         "Flux is ready, but the machines are {machines:#?}"
-    );
-    let health = argo_cd::health(environment, shape).await?;
-    ensure!(
-        health.values().all(|health| health == "Healthy"),
-        "Flux is ready, but Argo CD would show {health:?}"
     );
     Ok(result)
 }
