@@ -41,7 +41,7 @@ pub use self::{act::EFFECTS, status::events::EVENTS};
 use self::{
     act::{Actor, secrets::ClusterSecrets},
     decide::delete::DeletionStep,
-    observe::{ClusterReadiness, ManagementState},
+    observe::{ClusterReadiness, ComparedConfigs, ManagementState},
     requeue::{DELETION_POLL, REQUEUE_AFTER_STEP},
     scale_up::ScaleUp,
     status::{events, report::ReconcileReport},
@@ -137,6 +137,8 @@ struct RetainedState {
     problem_since: Option<Duration>,
     /// Digest of what users can change in the control plane, as of the last reconcile.
     edits: Option<u64>,
+    /// Whether each KubeadmConfig matched in the last reconcile.
+    compared: Option<ComparedConfigs>,
     /// What was read of its certificates.
     certificates: expiry::Readings,
     /// The Cluster for which metrics are exported.
@@ -175,14 +177,25 @@ impl ControlPlaneReconciler {
     ) -> Result<Outcome, ReconcileError> {
         let now = self.clock.now();
         self.expire_cached_reads(&control_plane, &cluster);
+        let mut compared = self
+            .retained
+            .lock()
+            .get_mut(key)
+            .and_then(|retained| retained.compared.take());
         let mut observed = ManagementState::read(
             &self.caches,
             &self.external_objects,
             control_plane,
             cluster,
             now,
+            &mut compared,
         )
         .await?;
+        self.retained
+            .lock()
+            .entry(key.clone())
+            .or_default()
+            .compared = compared;
         let refused_taints = observed.drop_refused_taints(&self.actor.writer).await;
         let mut report = ReconcileReport::new(&observed, paused);
         if let Some(refusal) = decide::adoption::refusal(&observed) {

@@ -58,13 +58,14 @@ pub async fn read(
     upgrade: Option<Minor>,
     open: &mut Option<OpenEtcd>,
 ) -> Result<WorkloadState, Error> {
-    let reads = tokio::join!(
-        with_timeout(read_nodes(client, machines)),
-        with_timeout(static_pods::list(client.client()))
-    );
-    let (nodes, pods_read) = match reads {
-        (Err(error), _) | (_, Err(error)) if error.is_unreachable() => return Err(error),
-        answers => answers,
+    // In sequence, both use the same connection.
+    let nodes = match with_timeout(read_nodes(client, machines)).await {
+        Err(error) if error.is_unreachable() => return Err(error),
+        answer => answer,
+    };
+    let pods_read = match with_timeout(static_pods::list(client.client())).await {
+        Err(error) if error.is_unreachable() => return Err(error),
+        answer => answer,
     };
     let mut workload = WorkloadState {
         nodes: nodes.map_err(|refusal| refusal.to_string()),

@@ -127,15 +127,18 @@ async fn watch_objects<K>(
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + DeserializeOwned,
 {
     let mut known = HashMap::new();
+    let mut bookmark: Option<String> = None;
     let parameters = WatchParams::default()
         .labels(labels)
         .timeout(WATCH_TIMEOUT_SECONDS);
     loop {
         let deadline =
             Instant::now() + Duration::from_secs(WATCH_TIMEOUT_SECONDS.into()) + LOST_WATCH_MARGIN;
-        // Start from any version: existing objects arrive first, and are compared with the state
-        // known before.
-        let Ok(events) = api.watch(&parameters, "0").await else {
+        // The API server sends a bookmark before it ends a watch. Without one, start from any
+        // version: existing objects arrive first, and are compared with the state known before.
+        let resumed = bookmark.take();
+        let version = resumed.as_deref().unwrap_or("0");
+        let Ok(events) = api.watch(&parameters, version).await else {
             return;
         };
         let mut events = pin!(events);
@@ -148,7 +151,12 @@ async fn watch_objects<K>(
                 Ok(Some(Ok(WatchEvent::Deleted(object)))) => {
                     known.remove(&object.name_any()).is_some()
                 }
-                Ok(Some(Ok(WatchEvent::Bookmark(_)))) => false,
+                Ok(Some(Ok(WatchEvent::Bookmark(mark)))) => {
+                    bookmark = Some(mark.metadata.resource_version);
+                    false
+                }
+                // Another API server may not know the version.
+                Ok(Some(Ok(WatchEvent::Error(_)))) if resumed.is_some() => break,
                 Ok(None) => break,
                 Ok(Some(Ok(WatchEvent::Error(_)) | Err(_))) | Err(_) => return,
             };
@@ -239,8 +247,8 @@ mod tests {
     }
 
     /// An API server that answers each watch of pods with the next of `streams`, and refuses it
-    /// after the last. Watches of Nodes get no events.
-    fn server(streams: Vec<Vec<Value>>) -> Client {
+    /// after the last. Each has the version at which it must start. Watches of Nodes get no events.
+    fn server(streams: Vec<(&'static str, Vec<Value>)>) -> Client {
         let streams = Arc::new(Mutex::new(streams.into_iter()));
         let service = tower::service_fn(move |request: http::Request<Body>| {
             let next = if request.uri().path().ends_with("/pods") {
@@ -248,10 +256,14 @@ mod tests {
             } else {
                 None
             };
+            if let Some((version, _)) = &next {
+                let expected = format!("resourceVersion={version}");
+                assert!(request.uri().query().unwrap().contains(&expected));
+            }
             let is_pods = request.uri().path().ends_with("/pods");
             async move {
                 let (code, body) = match next {
-                    Some(events) => (
+                    Some((_, events)) => (
                         200,
                         events
                             .iter()
@@ -276,16 +288,24 @@ mod tests {
     async fn reports_each_change_of_state_once_and_the_end_of_the_watch() {
         let event = |type_: &str, object: Value| json!({"type": type_, "object": object});
         let client = server(vec![
-            vec![
-                event("ADDED", pod("etcd-n1", "False", 1)),
-                event("MODIFIED", pod("etcd-n1", "False", 2)),
-                event("MODIFIED", pod("etcd-n1", "True", 3)),
-            ],
+            (
+                "0",
+                vec![
+                    event("ADDED", pod("etcd-n1", "False", 1)),
+                    event("MODIFIED", pod("etcd-n1", "False", 2)),
+                    event("MODIFIED", pod("etcd-n1", "True", 3)),
+                    event("BOOKMARK", pod("", "", 7)),
+                ],
+            ),
+            ("7", vec![event("ERROR", json!({"code": 410}))]),
             // The watch was started again: unchanged objects are not reported, deleted ones are.
-            vec![
-                event("ADDED", pod("etcd-n1", "True", 3)),
-                event("DELETED", pod("etcd-n1", "True", 4)),
-            ],
+            (
+                "0",
+                vec![
+                    event("ADDED", pod("etcd-n1", "True", 3)),
+                    event("DELETED", pod("etcd-n1", "True", 8)),
+                ],
+            ),
         ]);
         let notifications = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&notifications);

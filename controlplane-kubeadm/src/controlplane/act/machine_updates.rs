@@ -256,7 +256,7 @@ fn deletion_patch(deletion: &MachineDeletionSpec, taints: &[MachineTaint]) -> Va
 /// process.
 fn digest(body: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
-    body.to_string().hash(&mut hasher);
+    body.hash(&mut hasher);
     hasher.finish()
 }
 

@@ -22,8 +22,9 @@ use crate::{
     },
 };
 
-/// How long add-ons that are up to date are not read again.
-const ADD_ONS_CHECK_INTERVAL: Duration = Duration::from_secs(600);
+/// How long add-ons that are up to date are not read again, unless the spec changes or the cluster
+/// was unreachable.
+const ADD_ONS_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// Requeue interval after a failed upgrade of the add-ons.
 const ADD_ONS_RETRY: Duration = Duration::from_secs(60);
 /// Requeue interval while the API server is unreachable.

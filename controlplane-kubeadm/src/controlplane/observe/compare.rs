@@ -37,6 +37,7 @@ pub fn rollout_reasons(
     desired: &DesiredState,
     machine: &Machine,
     config: Option<&KubeadmConfig>,
+    config_differs: bool,
     infrastructure: Option<&ObjectMeta>,
     now: Timestamp,
 ) -> Vec<String> {
@@ -47,7 +48,7 @@ pub fn rollout_reasons(
             machine.spec.version, desired.version
         ));
     }
-    if config.is_some_and(|config| !config_matches(desired, &config.spec.0)) {
+    if config_differs {
         reasons.push("KubeadmConfig is not up-to-date".to_owned());
     }
     if let Some(kind) =

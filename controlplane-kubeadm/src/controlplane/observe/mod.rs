@@ -3,6 +3,7 @@
 //! the workload cluster this becomes the input of the decisions.
 
 pub(super) mod compare;
+mod compared;
 mod successor;
 mod taints;
 mod workload;
@@ -42,7 +43,10 @@ use crate::{
     workload::{EtcdState, NODE_ROLE, NodeIdentity, WorkloadState},
 };
 
-pub use self::workload::{WorkloadInspection, may_be_initialized};
+pub use self::{
+    compared::ComparedConfigs,
+    workload::{WorkloadInspection, may_be_initialized},
+};
 
 /// Name of the index of Machines and restores by namespace and cluster.
 pub const BY_CLUSTER: &str = "cluster";
@@ -110,13 +114,15 @@ pub struct ManagementState {
 }
 
 impl ManagementState {
-    /// Reads everything in the management cluster that a control plane depends on.
+    /// Reads everything in the management cluster that a control plane depends on. `compared` has
+    /// the results of the last reconcile, and gets those of this one.
     pub async fn read(
         caches: &Caches,
         external_objects: &ExternalObjects,
         control_plane: Arc<KubeadmControlPlane>,
         cluster: Arc<Cluster>,
         now: Timestamp,
+        compared: &mut Option<ComparedConfigs>,
     ) -> Result<Self, ReconcileError> {
         let mut desired = DesiredState::of(&control_plane, &cluster);
         let key = ObjectKey::of(&*cluster);
@@ -169,7 +175,26 @@ impl ManagementState {
                 .read_parts(caches, external_objects, &machine)
                 .await?;
         }
+        *compared = Some(observed.compare_machines(compared.as_ref()));
         Ok(observed)
+    }
+
+    fn compare_machines(&mut self, earlier: Option<&ComparedConfigs>) -> ComparedConfigs {
+        let compared =
+            ComparedConfigs::new(&self.control_plane, &self.desired, &self.configs, earlier);
+        for machine in &self.machines {
+            let name = machine.name_any();
+            let reasons = compare::rollout_reasons(
+                &self.desired,
+                machine,
+                self.configs.get(&name).map(AsRef::as_ref),
+                compared.differs(&name),
+                self.infrastructure.get(&name).map(AsRef::as_ref),
+                self.now,
+            );
+            self.rollout_reasons.insert(name, reasons);
+        }
+        compared
     }
 
     fn sort_machines(&mut self, all: Vec<Arc<Machine>>) {
@@ -245,14 +270,7 @@ impl ManagementState {
             Err(LookupError::NotInstalled(_)) => None,
             Err(LookupError::Api(error)) => return Err(error),
         };
-        let reasons = compare::rollout_reasons(
-            &self.desired,
-            machine,
-            config.as_deref(),
-            infrastructure.as_deref(),
-            self.now,
-        );
-        self.rollout_reasons.insert(name.clone(), reasons);
+
         self.configs
             .extend(config.map(|config| (name.clone(), config)));
         self.infrastructure

@@ -144,7 +144,11 @@ impl ControlPlaneReconciler {
                 inspection.members_match =
                     health::members_match(&checked_machines, workload, observed.now);
             }
-            Err(error) => inspection.health = self.health_while_unreachable(key, observed, error),
+            Err(error) => {
+                // The cluster may come back from a snapshot, with older add-ons.
+                self.retained.lock().entry(key.clone()).or_default().add_ons = None;
+                inspection.health = self.health_while_unreachable(key, observed, error);
+            }
         }
         Ok(inspection)
     }

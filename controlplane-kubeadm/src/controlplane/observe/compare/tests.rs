@@ -34,7 +34,15 @@ fn rollout_reasons(
         config.spec.0 = spec.clone();
         config
     });
-    super::rollout_reasons(desired, machine, config.as_ref(), infrastructure, now)
+    let differs = spec.is_some_and(|spec| !config_matches(desired, spec));
+    super::rollout_reasons(
+        desired,
+        machine,
+        config.as_ref(),
+        differs,
+        infrastructure,
+        now,
+    )
 }
 
 fn machine() -> Machine {
