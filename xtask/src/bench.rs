@@ -54,7 +54,7 @@ fn with_nodes(assets: &Assets, progress: &Progress) -> Result<Command> {
 pub fn fleet(fleet: &Fleet, progress: &Progress) -> Result<ExitCode> {
     let needs = Needs {
         nodes: Nodes::None,
-        upstream: fleet.options.runs().contains(&Managers::Upstream),
+        upstream: fleet.options.measured().contains(&Managers::Upstream),
     };
     let mut e2e = prepare(
         fleet.assets.assets.as_deref(),

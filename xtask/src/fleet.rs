@@ -19,6 +19,9 @@ pub struct Options {
     /// Also measure upstream's kubeadm providers, and print both results side by side
     #[arg(long, conflicts_with = "managers")]
     pub beside_upstream: bool,
+    /// Repeat the measurement. The comparison then shows medians, and the range of each ratio
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    pub runs: u8,
     /// Time to measure the fleet without changes after its creation, in seconds
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     pub idle: u32,
@@ -76,7 +79,7 @@ impl Shape {
 
 impl Options {
     /// Returns the providers to measure, in order.
-    pub fn runs(&self) -> Vec<Managers> {
+    pub fn measured(&self) -> Vec<Managers> {
         if self.beside_upstream {
             vec![Managers::Basalt, Managers::Upstream]
         } else {
@@ -90,6 +93,7 @@ impl Options {
             format!("--clusters={}", self.clusters),
             format!("--shape={}", name(self.shape)),
             format!("--idle={}", self.idle),
+            format!("--runs={}", self.runs),
             format!("--foreign-secrets={}", self.foreign_secrets),
         ];
         arguments.push(if self.beside_upstream {
@@ -141,7 +145,7 @@ mod tests {
                 "--idle=20",
                 "--foreign-secrets=5000",
             ],
-            vec!["--beside-upstream", "--short"],
+            vec!["--beside-upstream", "--short", "--runs=3"],
         ] {
             let line: Vec<String> = line.into_iter().map(str::to_owned).collect();
             let options = parse(&line);
@@ -152,7 +156,7 @@ mod tests {
     #[test]
     fn beside_upstream_runs_ours_first() {
         assert_eq!(
-            parse(&["--beside-upstream".to_owned()]).runs(),
+            parse(&["--beside-upstream".to_owned()]).measured(),
             [Managers::Basalt, Managers::Upstream]
         );
     }

@@ -45,7 +45,7 @@ use xtask::{
 };
 
 use plan::Plan;
-use record::Run;
+use record::{Pair, Run};
 
 pub use self::{
     actions::{upgrade, upgrade_with},
@@ -55,19 +55,24 @@ pub use self::{
 
 /// Runs the benchmark and prints the results.
 pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Result<()> {
-    let mut runs = Vec::new();
-    for managers in options.runs() {
-        let shape = name(options.shape);
-        let managers_name = name(managers);
-        progress.line(format!(
-            "{} clusters of {shape}, {managers_name} kubeadm providers",
-            options.clusters
-        ));
-        runs.push(run_once(inputs, options, managers, progress).await?);
+    let mut pairs = Vec::new();
+    for number in 1..=options.runs {
+        let mut runs = Vec::new();
+        for managers in options.measured() {
+            progress.line(format!(
+                "Run {number}: {} clusters of {}, {} kubeadm providers",
+                options.clusters,
+                name(options.shape),
+                name(managers)
+            ));
+            let file = file(options, managers, number)?;
+            runs.push(run_once(inputs, options, managers, file, progress).await?);
+        }
+        if let Ok([basalt, upstream]) = <[Run; 2]>::try_from(runs) {
+            pairs.push(Pair { basalt, upstream });
+        }
     }
-    if let [basalt, upstream] = runs.as_slice() {
-        println!("\n{}", report::compare(basalt, upstream));
-    }
+    println!("\n{}", report::compare(&pairs));
     Ok(())
 }
 
@@ -76,6 +81,7 @@ async fn run_once(
     inputs: &Inputs,
     options: &Options,
     managers: Managers,
+    file: PathBuf,
     progress: &Progress,
 ) -> Result<Run> {
     let network = Network::new(Guests::Memory)?;
@@ -92,7 +98,7 @@ async fn run_once(
             plan.open_files()
         );
     }
-    let file = file(options, managers)?;
+
     let mut inventory = inventory::default(&inputs.binaries).await?;
     plan.extend(&mut inventory)?;
     let site = site::Options {
@@ -130,12 +136,17 @@ async fn run_once(
 }
 
 /// Returns the path of the results. Runs with different options have different files.
-fn file(options: &Options, managers: Managers) -> Result<PathBuf> {
+fn file(options: &Options, managers: Managers, number: u8) -> Result<PathBuf> {
+    let repeat = if number > 1 {
+        format!("-run{number}")
+    } else {
+        String::new()
+    };
     let dir = paths::target().join("bench");
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let short = if options.short { "-short" } else { "" };
     let name = format!(
-        "fleet-{}x{}-{}-idle{}-secrets{}{short}.json",
+        "fleet-{}x{}-{}-idle{}-secrets{}{short}{repeat}.json",
         options.clusters,
         name(options.shape),
         name(managers),

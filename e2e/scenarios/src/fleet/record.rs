@@ -28,6 +28,12 @@ pub struct Run {
     pub samples: Vec<Sample>,
 }
 
+/// Two runs with the same options, one directly after the other.
+pub struct Pair {
+    pub basalt: Run,
+    pub upstream: Run,
+}
+
 /// Effect of unrelated Secrets on memory.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

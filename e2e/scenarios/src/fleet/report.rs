@@ -6,7 +6,7 @@ use environment::providers::{BOOTSTRAP, CONTROL_PLANE, CORE, DCS};
 
 use super::{
     api_server::Counters,
-    record::{Phase, Run},
+    record::{Pair, Phase, Run},
     run::{CREATE, IDLE, UPGRADES},
     statistics::{Spread, number, percent},
 };
@@ -243,24 +243,47 @@ fn most<'a>(counts: impl Iterator<Item = (&'a String, usize)>) -> String {
 /// Adds a row with a value of both runs, unless one of them lacks the value.
 type AddRow<'a> = dyn FnMut(&str, &dyn Fn(&Run) -> Option<f64>) + 'a;
 
+/// Returns the medians of a value in both projects and of its ratio, and the range of several
+/// ratios.
+fn cells(pairs: &[Pair], value: &dyn Fn(&Run) -> Option<f64>) -> Option<String> {
+    let own: Vec<_> = pairs
+        .iter()
+        .map(|pair| value(&pair.basalt))
+        .collect::<Option<_>>()?;
+    let upstream: Vec<_> = pairs
+        .iter()
+        .map(|pair| value(&pair.upstream))
+        .collect::<Option<_>>()?;
+    let ratios: Vec<_> = own
+        .iter()
+        .zip(&upstream)
+        .map(|(own, upstream)| own / upstream)
+        .collect();
+    let Spread { p50, max, .. } = Spread::of(&ratios)?;
+    let min = ratios.into_iter().fold(max, f64::min);
+    let ratio = match pairs {
+        _ if upstream.contains(&0.0) => format!("{:>7}", "-"),
+        [_] => format!("{p50:>7.2}"),
+        _ => format!("{p50:>7.2} ({min:.2} to {max:.2})"),
+    };
+    Some(format!(
+        "{:>12.1} {:>12.1} {ratio}",
+        Spread::of(&own)?.p50,
+        Spread::of(&upstream)?.p50
+    ))
+}
+
 /// Compares this project's providers with upstream's.
-pub fn compare(basalt: &Run, upstream: &Run) -> String {
+pub fn compare(pairs: &[Pair]) -> String {
+    let Some(Pair { basalt, upstream }) = pairs.first() else {
+        return String::new();
+    };
     let mut text = format!(
         "{} clusters of {}\n{:<44} {:>12} {:>12} {:>7}\n",
         basalt.clusters, basalt.shape, "", basalt.managers, upstream.managers, "ratio"
     );
     let mut row = |label: &str, value: &dyn Fn(&Run) -> Option<f64>| {
-        let (Some(one), Some(other)) = (value(basalt), value(upstream)) else {
-            return;
-        };
-        let ratio = if other > 0.0 {
-            format!("{:.2}", one / other)
-        } else {
-            "-".to_owned()
-        };
-        text.push_str(&format!(
-            "{label:<44} {one:>12.1} {other:>12.1} {ratio:>7}\n"
-        ));
+        text.extend(cells(pairs, value).map(|cells| format!("{label:<44} {cells}\n")));
     };
     for name in basalt
         .phases
@@ -506,10 +529,10 @@ pub mod tests {
             }));
             run
         };
-        let text = compare(
-            &upgraded(example(Managers::Basalt, 2.0)),
-            &upgraded(example(Managers::Upstream, 8.0)),
-        );
+        let text = compare(&[Pair {
+            basalt: upgraded(example(Managers::Basalt, 2.0)),
+            upstream: upgraded(example(Managers::Upstream, 8.0)),
+        }]);
         assert_eq!(line(&text, "upgrade: all, s"), ["200.0", "200.0", "1.00"]);
         assert_eq!(
             line(&text, "upgrade: CPU of bootstrap, s"),
@@ -522,14 +545,15 @@ pub mod tests {
     }
 
     #[test]
-    fn compares_two_runs() {
-        let text = compare(
-            &example(Managers::Basalt, 2.0),
-            &example(Managers::Upstream, 8.0),
-        );
+    fn compares_by_the_median_and_shows_the_range() {
+        let pairs = [4.0, 1.6, 2.0].map(|seconds| Pair {
+            basalt: example(Managers::Basalt, seconds),
+            upstream: example(Managers::Upstream, 8.0),
+        });
+        let text = compare(&pairs);
         assert_eq!(
             line(&text, "bootstrap-kubeadm: CPU until available, s"),
-            ["2.0", "8.0", "0.25"]
+            ["2.0", "8.0", "0.25", "(0.20", "to", "0.50)"]
         );
         assert_eq!(
             line(&text, "bootstrap-kubeadm: idle, writes"),
