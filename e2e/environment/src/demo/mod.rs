@@ -1,6 +1,7 @@
 //! `cargo xtask demo`: creates a cluster and shows it.
 
 mod builds;
+mod rebuilt;
 mod screen;
 mod shell;
 
@@ -90,7 +91,10 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
         () = &mut interrupted => Err(anyhow!("interrupted")),
     };
     if shown.is_ok() && options.keep {
-        interrupted.await;
+        tokio::select! {
+            () = interrupted => {}
+            never = rebuilt::restart_after_builds(&mut environment, progress) => match never {},
+        }
     }
     let result = shown.map(drop);
     let stage = progress.stage("stopping");
