@@ -37,6 +37,8 @@ pub enum Need {
     EarlierReleases,
     /// The images and packages of `cargo xtask release`.
     Release,
+    /// The providers and the plugin of a release for arm64, and an emulator.
+    Arm64,
     /// The images of core Cluster API and of cert-manager.
     ManagementImages,
     /// Guest images with the newest minor version of Kubernetes.
@@ -53,8 +55,8 @@ impl Need {
     /// Returns the program, that must be installed on the host.
     pub fn program(self) -> Option<&'static str> {
         match self {
+            Self::Arm64 => Some("qemu-aarch64"),
             Self::Jq => Some("jq"),
-
             Self::Registry => Some("skopeo"),
             Self::Backup => Some("age"),
             Self::Minio => Some("minio"),

@@ -139,10 +139,15 @@ pub fn require(programs: &[(&str, &str)], progress: &Progress) -> Result<()> {
 
 /// Installs a program with a package of the same name for a test, which is skipped without it.
 pub fn ensure_for_test(program: &str, progress: &Progress) -> Result<()> {
+    ensure_from(program, &[program], progress)
+}
+
+/// Like [`ensure_for_test`], for a program whose packages have other names.
+pub fn ensure_from(program: &str, packages: &[&str], progress: &Progress) -> Result<()> {
     if find(program).is_some() || !can_install() {
         return Ok(());
     }
-    install_packages(&[program], progress)
+    install_packages(packages, progress)
 }
 
 fn install_packages(packages: &[&str], progress: &Progress) -> Result<()> {

@@ -102,6 +102,7 @@ pub fn provide_needs(
                 }
             }
             Need::ManagementImages => crate::add_ons::prepare_management(prepared, progress)?,
+            Need::Arm64 => release::build_for_arm64(progress)?,
             Need::Release => release::build(progress)?,
             Need::NextKubernetes | Need::Minio => {}
             Need::NodeImage => qemu::prepare(prepared, image::NODE_IMAGE, progress)?,

@@ -13,7 +13,7 @@ use xtask::{
     command::{self, git},
     packages, paths,
     progress::Progress,
-    providers::{BACKUP, RELEASED},
+    providers::{BACKUP, PROVIDERS, RELEASED},
     releases::{self, Release},
 };
 
@@ -36,6 +36,24 @@ fn build_with(options: &[&str], progress: &Progress) -> Result<()> {
             .args(options),
         &stage,
     )?;
+    stage.done("");
+    Ok(())
+}
+
+/// Builds the providers and the plugin for arm64, and installs the emulator that runs them.
+pub fn build_for_arm64(progress: &Progress) -> Result<()> {
+    packages::ensure_from("qemu-aarch64", &["qemu-user"], progress)?;
+    packages::ensure_from(
+        "aarch64-linux-gnu-gcc",
+        &["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"],
+        progress,
+    )?;
+    let stage = progress.stage("release for arm64");
+    let mut build = release(&paths::target().join("test-release-arm64"));
+    build
+        .args(["--architectures=arm64", "--without-load-balancer"])
+        .args(PROVIDERS.map(|provider| provider.directory));
+    command::run(&mut build, &stage)?;
     stage.done("");
     Ok(())
 }

@@ -886,6 +886,22 @@ pub const SCENARIOS: &[Scenario] = &[
         function: one_cluster!(neighbours::haproxy::run),
     },
     Scenario {
+        name: "arm64: the providers and the plugin create a cluster",
+        clusters: &[Cluster {
+            index: 93,
+            control_plane: 3,
+            workers: 1,
+            namespace: "arm64",
+            ..Cluster::DEFAULT
+        }],
+        variants: &[Variant {
+            guests: Guests::Memory,
+            when: When::Soak,
+            needs: &[Need::Arm64],
+        }],
+        function: one_cluster!(neighbours::arm64::run),
+    },
+    Scenario {
         name: "a first workload keeps its volumes and its address",
         clusters: &[Cluster {
             index: 66,
