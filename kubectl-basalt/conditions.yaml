@@ -1280,6 +1280,14 @@ Cluster:
       waits: user
       cause: An annotation defers the upgrade of workers.
       cure: Remove the annotation when the workers can be upgraded.
+    MachinePoolsCreatePending: {waits: others, cause: MachinePools are created later.}
+    MachinePoolsUpgradePending: {waits: others, cause: MachinePools are upgraded after the control plane.}
+    MachinePoolsUpgradeDeferred:
+      waits: user
+      cause: An annotation defers the upgrade of a MachinePool.
+      cure: Remove the annotation when the MachinePool can be upgraded.
+    Paused: {waits: others, cause: The topology is not applied during a pause.}
+    Deleting: {waits: others, cause: The topology of a deleted Cluster is not applied.}
   Deleting:
     WaitingForBeforeDeleteHook:
       waits: user

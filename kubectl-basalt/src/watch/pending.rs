@@ -21,7 +21,8 @@ pub fn find(objects: &Objects, view: &ClusterView<'_>, now: Timestamp) -> Option
         .into_iter()
         .chain(&view.infrastructure)
         .chain(&view.pools)
-        .chain(owners);
+        .chain(owners)
+        .chain(view.machines().map(|machine| &machine.object));
     if let Some(object) = reconciled.find(|object| is_behind(object)) {
         return Some(format!(
             "the controller of {} has not seen the change",

@@ -55,7 +55,19 @@ fn ends_only_when_every_controller_has_seen_the_change() {
         verdicts(|all| all[0]["spec"]["paused"] = json!(true)),
         [Continue, Continue, Final, Final]
     );
-    let unseen: [fn(&mut Vec<Value>); 4] = [
+    let unseen: [fn(&mut Vec<Value>); 5] = [
+        // The deletion of a Machine raises its generation.
+        |all| {
+            let mut machine = all[2].clone();
+            machine["kind"] = json!("Machine");
+            machine["metadata"]["generation"] = json!(2);
+            machine["status"]["conditions"] = json!(
+                ["Ready", "UpToDate"]
+                    .map(|name| json!({"type": name, "status": "True", "reason": name}))
+            );
+            all[1]["spec"]["replicas"] = json!(1);
+            all.push(machine);
+        },
         |all| all[0]["metadata"]["generation"] = json!(2),
         |all| all[0]["status"]["conditions"][0]["observedGeneration"] = json!(0),
         |all| all[1]["metadata"]["generation"] = json!(2),
@@ -64,6 +76,16 @@ fn ends_only_when_every_controller_has_seen_the_change() {
     for change in unseen {
         assert_eq!(verdicts(change), [Continue, Continue, Continue, Stalled]);
     }
+}
+
+#[test]
+fn the_topology_does_not_block_a_deletion() {
+    let deleting = verdicts(|all| {
+        all[0]["metadata"]["deletionTimestamp"] = json!(Timestamp::UNIX_EPOCH);
+        all[0]["status"]["conditions"][0]["status"] = json!("False");
+        all[0]["status"]["conditions"][0]["reason"] = json!("Deleting");
+    });
+    assert!(!deleting.contains(&Verdict::Final), "{deleting:?}");
 }
 
 #[test]
