@@ -10,6 +10,10 @@ data:
     for _, condition in ipairs(status.conditions or {}) do
       found[condition.type] = condition
     end
+    -- Another controller applies the topology, and can see a change later.
+    if found.TopologyReconciled and found.TopologyReconciled.observedGeneration ~= obj.metadata.generation then
+      return {status = "Progressing", message = "Waiting for the topology"}
+    end
     -- Conditions with their desired status, and the health without it.
     local checks = {
       {"Paused", "False", "Suspended"}, {"Stalled", "False", "Degraded"},
@@ -29,3 +33,11 @@ data:
   resource.customizations.health.infrastructure.cluster.x-k8s.io_DCSCluster: *health
   resource.customizations.health.infrastructure.cluster.x-k8s.io_DCSIpHostnamePool: *health
   resource.customizations.health.infrastructure.cluster.x-k8s.io_DCSMachine: *health
+  # With Argo CD's own check, an add-on that no cluster selects is in progress forever.
+  resource.customizations.health.addons.cluster.x-k8s.io_ClusterResourceSet: |
+    for _, condition in ipairs((obj.status or {}).conditions or {}) do
+      if condition.type == "ResourcesApplied" and condition.status == "False" then
+        return {status = "Progressing", message = condition.message}
+      end
+    end
+    return {status = "Healthy"}

@@ -19,7 +19,8 @@ spec:
     current: &current >-
       has(status.conditions) &&
       status.conditions.exists(c, c.type == 'Available' && c.status == 'True') &&
-      !status.conditions.exists(c, c.type == 'TopologyReconciled' && c.status != 'True') &&
+      !status.conditions.exists(c, c.type == 'TopologyReconciled' &&
+      (c.status != 'True' || c.observedGeneration != metadata.generation)) &&
       !status.conditions.exists(c, c.type in ['RollingOut', 'ScalingUp', 'ScalingDown'] && c.status != 'False') &&
       !status.conditions.exists(c, c.type.endsWith('MachinesReady') && c.status != 'True')
   - apiVersion: cluster.x-k8s.io/v1beta2

@@ -117,12 +117,16 @@ mod tests {
     fn demands_the_go_that_the_modules_need_and_the_readme_names() {
         let read = |path| std::fs::read_to_string(path).unwrap();
         let modules = paths::workspace().join("e2e/toolchain").read_dir().unwrap();
-        let needed = modules.filter_map(|module| {
-            let text = read(module.unwrap().path().join("go.mod"));
-            text.lines()
-                .find(|line| line.starts_with("go "))
-                .map(numbers)
-        });
+        // Only one long scenario builds the Operator, so users need not have its version.
+        let needed = modules
+            .map(|module| module.unwrap().path())
+            .filter(|module| !module.ends_with("operator"))
+            .filter_map(|module| {
+                let text = read(module.join("go.mod"));
+                text.lines()
+                    .find(|line| line.starts_with("go "))
+                    .map(numbers)
+            });
         assert_eq!(needed.max(), Some(numbers(MINIMUM_GO)));
         assert!(read(paths::workspace().join("README.md")).contains(&format!("Go {MINIMUM_GO}")));
     }

@@ -14,7 +14,7 @@ use environment::{
     process::{self, Process},
     steps, versions, wait,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{
     command::git,
@@ -25,7 +25,7 @@ use xtask::{
     unpacked,
 };
 
-use super::common::{basic, free_port, install_crds, kubectl, upgraded};
+use super::common::{basic, free_port, install_crds, kubectl, shipped, upgraded};
 use crate::invariants;
 
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -106,9 +106,12 @@ impl ArgoCd {
             )
             .await?;
         }
-        let objects = include_str!("argo_cd.yaml")
-            .replace("NAMESPACE", &shape.namespace)
-            .replace("REPOSITORY", &repository.display().to_string());
+        let mut application = shipped("gitops/argocd-application.yaml")?;
+        let spec = &mut application["spec"];
+        spec["source"]["repoURL"] = json!(format!("file://{}", repository.display()));
+        spec["source"]["path"] = json!(".");
+        spec["destination"]["namespace"] = json!(shape.namespace);
+        let objects = format!("{}---\n{application}", include_str!("argo_cd.yaml"));
         environment.management.apply(&objects).await?;
         let mut patch = environment.management.kubectl();
         patch.args([
@@ -168,7 +171,7 @@ impl ArgoCd {
 async fn status(environment: &Environment) -> Result<Value> {
     let mut application: Value = kubectl(
         environment,
-        "get application cluster --namespace=argocd --output=json",
+        "get application prod --namespace=argocd --output=json",
     )
     .await?
     .parse()?;

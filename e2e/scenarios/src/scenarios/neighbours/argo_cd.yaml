@@ -1,4 +1,4 @@
-# What Argo CD's controller needs of its installation, and the Application of a cluster.
+# What Argo CD's controller needs of its installation.
 apiVersion: v1
 kind: Namespace
 metadata: {name: argocd}
@@ -18,13 +18,3 @@ metadata: {name: default, namespace: argocd}
 spec:
   sourceRepos: ["*"]
   destinations: [{server: "*", namespace: "*"}]
----
-apiVersion: argoproj.io/v1alpha1
-kind: Application
-metadata: {name: cluster, namespace: argocd}
-spec:
-  project: default
-  source: {repoURL: "file://REPOSITORY", path: ., targetRevision: HEAD}
-  destination: {name: in-cluster, namespace: NAMESPACE}
-  syncPolicy:
-    automated: {prune: true, selfHeal: true}

@@ -68,6 +68,7 @@ async fn observe(environment: &mut Environment, shape: &Shape, progress: &Progre
             "ClusterAPIProviderWithoutLeader",
             "DCSClusterNotReady",
             "DCSLoginRefused",
+            "DCSTemplateCannotCreateMachine",
         ],
     )
     .await;

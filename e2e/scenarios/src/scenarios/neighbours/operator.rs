@@ -49,11 +49,16 @@ async fn install_and_use(
         environment.stop_manager(provider).await;
     }
     process::output(
-        &mut environment.clusterctl.command(
-            &environment.management,
-            &["delete", "--all", "--include-crd"],
-        ),
+        &mut environment
+            .clusterctl
+            .command(&environment.management, &["delete", "--all"]),
         None,
+    )
+    .await?;
+    // With `--include-crd`, clusterctl can try to list a kind that it has just deleted.
+    kubectl(
+        environment,
+        "delete crd --selector=cluster.x-k8s.io/provider",
     )
     .await?;
     install_crds(
@@ -78,7 +83,7 @@ async fn install_and_use(
         format!("--webhook-port={}", free_port()?),
         path_flag("webhook-cert-dir", management.pki.webhook_dir()),
     ]);
-    let _operator = Process::start("operator", &mut operator, &environment.dir)?;
+    let mut operator = Process::start("operator", &mut operator, &environment.dir)?;
     management
         .apply(&fs::read_to_string(
             paths::workspace().join("deploy/gitops/operator.yaml"),
@@ -88,15 +93,13 @@ async fn install_and_use(
         report_available(environment, provider).await?;
     }
     let kinds = "coreproviders,bootstrapproviders,controlplaneproviders,infrastructureproviders";
-    for condition in ["ProviderInstalled", "Ready"] {
-        kubectl(
-            environment,
-            &format!(
-                "wait {kinds} --all --all-namespaces --timeout=2m --for=condition={condition}"
-            ),
-        )
-        .await?;
-    }
+    kubectl(
+        environment,
+        &format!("wait {kinds} --all --all-namespaces --timeout=2m --for=condition=Ready"),
+    )
+    .await?;
+    // It would direct the webhooks back to their Services.
+    operator.stop().await;
     // The managers get the arguments that the Operator has written.
     environment.restart_managers(&ALL, &[]).await?;
     stage.done("");
