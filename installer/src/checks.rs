@@ -83,7 +83,10 @@ impl<'a> Checks<'a> {
         self.registry(logins.pull.as_ref(), RegistryOperation::Pull)
             .await;
         if logins.pull.is_some() != cluster.registry_login_secret().is_some() {
-            self.problems.push(format!("registry: set both pullUser in {SITE_FILE} and loginSecret in {CLUSTER_FILE}, or neither"));
+            self.problems.push(format!(
+                "registry: set both pullUser in {SITE_FILE} and \
+                loginSecret in {CLUSTER_FILE}, or neither"
+            ));
         }
         if !cluster.has_workers() {
             self.problems.push(format!(

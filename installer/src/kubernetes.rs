@@ -38,7 +38,11 @@ impl<'a> Kubernetes<'a> {
         };
         let client = read::connect(&connection, SILENCE).await?.client;
         client.apiserver_version().await.with_context(|| {
-            format!("cannot use {}; check that the cluster runs, and replace that file if its credentials have changed", kubeconfig.display())
+            format!(
+                "cannot use {}; check that the cluster runs, and replace that file \
+                if its credentials have changed",
+                kubeconfig.display()
+            )
         })?;
         Ok(Self {
             installation,

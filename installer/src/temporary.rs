@@ -53,7 +53,8 @@ impl<'a> Temporary<'a> {
         let data = installation.folder.temporary().join("etcd");
         ensure!(
             data.join("member").is_dir(),
-            "{} is lost, and with it the objects of the cluster; restore it, or delete the VMs at the site and begin in a new folder",
+            "{} is lost, and with it the objects of the cluster; restore it, or delete \
+             the VMs at the site and begin in a new folder",
             data.display()
         );
         Self::start(installation).await

@@ -1,5 +1,5 @@
-//! Waits for the cluster as `kubectl basalt why --watch` does. A blocked cluster is not a failure at
-//! once, because its cure may need the temporary management cluster.
+//! Waits for the cluster as `kubectl basalt why --watch` does. A blocked cluster is not a failure
+//! at once, because its cure may need the temporary management cluster.
 
 use std::time::{Duration, Instant};
 
@@ -71,7 +71,8 @@ pub async fn until(management: &Kubernetes<'_>, goal: Goal) -> Result<()> {
         if !is_explained && (is_blocked || unchanged_for > EXPLAIN_AFTER) {
             screen.detail(&text::why(&report, now)?);
             screen.detail(&format!(
-                "Still waiting. To edit a file, press Ctrl-C. To use kubectl meanwhile:\nexport KUBECONFIG={}",
+                "Still waiting. To edit a file, press Ctrl-C. To use kubectl \
+                 meanwhile:\nexport KUBECONFIG={}",
                 shell_word(&management.kubeconfig)
             ));
             is_explained = true;

@@ -12,7 +12,8 @@ use tokio::process::Command;
 const PROGRAM: &str = "BASALT_CHILD_PROGRAM";
 const PARENT: &str = "BASALT_CHILD_OF";
 
-/// The only variables that a child inherits. Others could hold passwords, or set flags of providers.
+/// The only variables that a child inherits. Others could hold passwords, or set flags of
+/// providers.
 const INHERITED: [&str; 9] = [
     "HTTPS_PROXY",
     "HTTP_PROXY",

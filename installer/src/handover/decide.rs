@@ -1,7 +1,7 @@
 //! Decides which management cluster continues after an interrupted move.
 //!
-//! `clusterctl move` pauses the Cluster, copies all objects, deletes them at the source, and resumes
-//! the copy. So the source is whole until the target is.
+//! `clusterctl move` pauses the Cluster, copies all objects, deletes them at the source, and
+//! resumes the copy. So the source is whole until the target is.
 
 use std::collections::BTreeSet;
 

@@ -59,7 +59,8 @@ async fn run(
     // A recovery would end a pause of the user.
     ensure!(
         objects::cluster_state(source).await? == ClusterState::Active,
-        "the Cluster is paused, or was moved to another management cluster; resume it, or delete it there"
+        "the Cluster is paused, or was moved to another management cluster; resume it, \
+         or delete it there"
     );
     session.enter(phase)?;
     let recorded = objects::record(source).await?;

@@ -34,7 +34,8 @@ const NAME: &str = "basalt-bundle";
 /// Options of `cargo xtask bundle`.
 #[derive(Args)]
 #[command(
-    after_help = "The build needs x86-64 Linux and internet access. A new node image also needs root or sudo. See docs/first-cluster.md."
+    after_help = "The build needs x86-64 Linux and internet access. A new node image \
+        also needs root or sudo. See docs/first-cluster.md."
 )]
 pub struct Options {
     /// Further container image to carry to the site. Can be repeated

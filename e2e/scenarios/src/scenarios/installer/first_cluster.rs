@@ -79,7 +79,8 @@ async fn follow(workstation: &Workstation<'_>, text: &str) -> Result<String> {
 async fn changes_itself(workstation: &Workstation<'_>) -> Result<()> {
     let before = workstation.vms().await?;
     ensure!(before.len() == 5, "the site has {before:?}");
-    let oldest = "get machines --sort-by=.metadata.creationTimestamp --selector=cluster.x-k8s.io/control-plane --output=jsonpath={.items[0].metadata.name}";
+    let oldest = "get machines --sort-by=.metadata.creationTimestamp \
+        --selector=cluster.x-k8s.io/control-plane --output=jsonpath={.items[0].metadata.name}";
     let machine = workstation.kubectl(oldest).await?;
     let commands = format!(
         ". prod/env

@@ -242,7 +242,12 @@ async fn finish_move(workstation: &Workstation<'_>) -> Result<()> {
         .wait_for("(?s)temporary management cluster has all objects.*Creating the cluster")
         .await?;
     // The source changes between two attempts.
-    workstation.run(&format!(". prod/env; kubectl --kubeconfig prod/private/temporary/admin.kubeconfig delete {COPIED}")).await?;
+    workstation
+        .run(&format!(
+            ". prod/env; kubectl --kubeconfig \
+        prod/private/temporary/admin.kubeconfig delete {COPIED}"
+        ))
+        .await?;
     terminal.wait_for(HALF_DELETED).await?;
     stop(workstation, terminal, "-KILL").await?;
 

@@ -1,5 +1,5 @@
-//! Scenarios of `cargo xtask bundle` and `basalt-install`. They use the site of the environment, but
-//! not its management cluster.
+//! Scenarios of `cargo xtask bundle` and `basalt-install`. They use the site of the environment,
+//! but not its management cluster.
 
 mod bundle;
 pub mod first_cluster;

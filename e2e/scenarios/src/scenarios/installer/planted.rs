@@ -30,7 +30,8 @@ pub async fn plant(workstation: &Workstation<'_>) -> Result<Vec<String>> {
     secrets.push(PROXY_PASSWORD.to_owned());
     for vm in workstation.vms().await? {
         let print = format!(
-            "(echo {text}; cat /var/lib/kubelet/pki/kubelet.key /etc/kubernetes/pki/*.key) | tee /dev/console"
+            "(echo {text}; cat /var/lib/kubelet/pki/kubelet.key \
+             /etc/kubernetes/pki/*.key) | tee /dev/console"
         );
         let printed = steps::run_in_guest(environment, &vm, &["sh", "-c", &print]).await?;
         secrets.extend(

@@ -1,4 +1,5 @@
-//! The Cluster API Operator installs the packages of a release, and their managers create a cluster.
+//! The Cluster API Operator installs the packages of a release, and their managers create a
+//! cluster.
 
 use std::{fs, io::Read, slice, time::Duration};
 

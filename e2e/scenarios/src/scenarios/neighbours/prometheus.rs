@@ -148,7 +148,12 @@ async fn start_state_metrics(
         .apply(&shipped("monitoring/kube-state-metrics/role.yaml")?.to_string())
         .await?;
     kubectl(environment, "create serviceaccount state").await?;
-    kubectl(environment, "create clusterrolebinding state --clusterrole=basalt-kube-state-metrics --serviceaccount=default:state").await?;
+    kubectl(
+        environment,
+        "create clusterrolebinding state \
+        --clusterrole=basalt-kube-state-metrics --serviceaccount=default:state",
+    )
+    .await?;
     let mut program = Command::new(neighbours::program(&neighbours::STATE_METRICS, progress)?);
     program.args([
         "--custom-resource-state-only",
