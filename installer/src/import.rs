@@ -26,15 +26,7 @@ pub async fn run(installation: &Installation) -> Result<()> {
     let work = async |session: &mut Session<'_>| {
         let checked = async { Checks::of_import(session, &logins).await?.finish() };
         let inventory = screen.stage("Checking", checked).await?;
-        let registry = Registry::new(installation, logins.push.as_ref())?;
-        screen
-            .stage(
-                "Pushing the images",
-                registry.push_all(|line| screen.detail(line)),
-            )
-            .await?;
-        // clusterctl must not offer a version before the registry has its images.
-        configuration::keep(installation)?;
+        publish_release(installation, &logins).await?;
         let adapter = Adapter::new(installation, &logins.site);
         screen
             .stage(
@@ -53,4 +45,18 @@ Clusters can now use the VM template {}. To see the new providers:
         bundle.node_image
     ));
     Ok(())
+}
+
+/// Pushes the images of the bundle, and then offers its providers to clusterctl.
+pub async fn publish_release(installation: &Installation, logins: &Logins) -> Result<()> {
+    let screen = &installation.screen;
+    let registry = Registry::new(installation, logins.push.as_ref())?;
+    screen
+        .stage(
+            "Pushing the images",
+            registry.push_all(|line| screen.detail(line)),
+        )
+        .await?;
+    // clusterctl must not offer a version before the registry has its images.
+    configuration::keep(installation)
 }

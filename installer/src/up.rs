@@ -10,15 +10,13 @@ use kube::{
 use crate::{
     adapter::Adapter,
     checks::Checks,
-    configuration::{self, shell_word},
+    configuration::shell_word,
     folder::{self, CLUSTER_FILE, SITE_FILE},
-    handover,
+    handover, import,
     installation::Installation,
     kubernetes::Kubernetes,
     logins::Logins,
-    node_image, providers,
-    registry::Registry,
-    report,
+    node_image, providers, report,
     session::Session,
     state::{Origin, Phase},
     waiting::{self, Goal},
@@ -101,14 +99,7 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins) -> Result<()> {
         checks.finish()
     };
     let inventory = screen.stage("Checking", checked).await?;
-    let registry = Registry::new(installation, logins.push.as_ref())?;
-    screen
-        .stage(
-            "Pushing the images",
-            registry.push_all(|line| screen.detail(line)),
-        )
-        .await?;
-    configuration::keep(installation)?;
+    import::publish_release(installation, logins).await?;
     let adapter = Adapter::new(installation, &logins.site);
     if cluster.vm_template() == Some(&bundle.node_image) {
         screen
