@@ -34,7 +34,8 @@ use crate::{
 /// Maximum number of sessions. The oldest are dropped first; controllers then open a new one
 /// transparently.
 const MAX_SESSIONS: usize = 1024;
-/// Maximum number of clients. The oldest are dropped first, together with their login backoffs.
+/// Maximum number of clients. The least recently opened are dropped first, together with their
+/// login backoffs.
 const MAX_CLIENTS: usize = 512;
 
 /// State of a session.
@@ -136,7 +137,7 @@ impl Sessions {
             .map(|(_, vrm)| Arc::clone(vrm))
             .collect();
         let mut known = HashSet::new();
-        // The newest client of a user has the current password.
+        // The client that a user has last opened a session with has the current password.
         let logins = clients.iter().rev().filter_map(|vrm| {
             let site = vrm.metrics().site();
             let user = vrm.user();
@@ -294,8 +295,10 @@ impl Sessions {
         }
         let identity = context.finish().as_ref().to_vec();
         let mut clients = self.clients.lock();
-        if let Some((_, known)) = clients.iter().find(|(known, _)| *known == identity) {
-            return Ok(Arc::clone(known));
+        let position = clients.iter().position(|(known, _)| *known == identity);
+        if let Some((_, known)) = position.and_then(|position| clients.remove(position)) {
+            clients.push_back((identity, Arc::clone(&known)));
+            return Ok(known);
         }
         let account = Account {
             endpoint: request.endpoint.clone(),

@@ -1,6 +1,14 @@
 //! Tests of the metrics.
 
-use std::{collections::BTreeSet, fs, path::Path, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use dcs_adapter::service::Service;
 use dcs_proto::v1::{self, machine_service_server::MachineService};
@@ -108,4 +116,27 @@ async fn measures_calls_tasks_and_logins() {
             "{used:?} are not all in {existing:?}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_password_that_is_set_back_ends_the_refusal() {
+    let logins = AtomicUsize::new(0);
+    let stub = Stub::start(move |call| {
+        let is_second = call.is("POST", "/session") && logins.fetch_add(1, Ordering::Relaxed) > 0;
+        is_second.then(|| Reply::refusal(400, "10100103"))
+    })
+    .await;
+    let sessions = Arc::new(sessions());
+    let service = Service::new(Arc::clone(&sessions));
+    let wrong = v1::OpenSessionRequest {
+        key: "wrong".into(),
+        ..opening(&stub)
+    };
+
+    open(&service, opening(&stub)).await.unwrap();
+    open(&service, wrong).await.unwrap_err();
+    assert!(sessions.metrics().contains(r#"state="refused"} 1"#));
+
+    open(&service, opening(&stub)).await.unwrap();
+    assert!(sessions.metrics().contains(r#"state="refused"} 0"#));
 }

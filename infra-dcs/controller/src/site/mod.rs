@@ -46,6 +46,7 @@ use tonic::{
 use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use circuit_breaker::CircuitBreaker;
+use credentials::LoginBackoff;
 pub use fair_reconciler::{DeferredEnqueuer, FairReconciler};
 pub use identities::{Access, AccessError, Identities, Takeovers};
 pub use step_error::StepError;
@@ -390,6 +391,17 @@ impl Site {
     /// Returns the resource version of the credentials Secret.
     pub fn credentials_version(&self) -> &str {
         &self.credentials.version
+    }
+
+    /// Returns the pause after a refused login. The clusters of an identity share its record.
+    pub fn recorded_backoff(&self, infra: &DCSCluster) -> Option<LoginBackoff> {
+        let identity = self.identity();
+        LoginBackoff::recorded(identity.map_or(&infra.metadata, |identity| &identity.metadata))
+    }
+
+    /// Makes the next call open a new session.
+    pub async fn forget_session(&self) {
+        *self.cached_session.session.lock().await = None;
     }
 
     /// Calls the adapter with a session. If the adapter does not know the session, it is opened

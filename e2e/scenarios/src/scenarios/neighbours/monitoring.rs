@@ -75,9 +75,7 @@ async fn observe(environment: &mut Environment, shape: &Shape, progress: &Progre
     environment.start_manager(BOOTSTRAP).await?;
     set_password(environment, shape, PASSWORD).await?;
     fired?;
-    // The earlier password continues its session, so the adapter learns nothing new. It counts the
-    // refusal until after its backoff, which this test cannot shorten.
-    expect(&prometheus, &["DCSLoginRefused"]).await
+    expect(&prometheus, &[]).await
 }
 
 /// Checks each query of the dashboard, and each metric of an alert.

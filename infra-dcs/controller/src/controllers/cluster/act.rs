@@ -186,10 +186,7 @@ impl ClusterReconciler {
         site: &Site,
         refused: Option<&MachineError>,
     ) -> Result<(), ReconcileError> {
-        let recorded = LoginBackoff::recorded(
-            site.identity()
-                .map_or(&context.infra.metadata, |identity| &identity.metadata),
-        );
+        let recorded = site.recorded_backoff(&context.infra);
         let desired = match refused {
             None => None,
             Some(error) if matches!(error.reason, Reason::Credentials | Reason::LockedOut) => {

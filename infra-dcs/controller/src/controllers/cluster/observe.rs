@@ -159,6 +159,11 @@ impl ClusterReconciler {
             }
             Err(StepError::Failed(error)) => return Err(error),
         };
+        // A password that was set back still has its session. Only a new session shows the adapter
+        // that the refused password is out of use, which ends the alert for it.
+        if site.recorded_backoff(&context.infra).is_some() {
+            site.forget_session().await;
+        }
         let result = match site.properties().await {
             Ok(properties) => LoginResult::Accepted(properties),
             Err(error) => LoginResult::Refused {
