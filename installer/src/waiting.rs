@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use kubectl_basalt::{
-    access::read,
+    access::{outage::OUTAGE, read},
     object::{ObjectReference, Objects, is_true},
     registry::Registry,
     report::Report,
@@ -17,8 +17,6 @@ use kubectl_basalt::{
 use crate::{configuration::shell_word, installation::Installation, kubernetes::Kubernetes};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Time for which reads may fail.
-const OUTAGE: Duration = Duration::from_secs(120);
 /// Time without progress after which the cause is shown, even if nothing is blocked.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(300);
 /// Time for which a cluster may be blocked.

@@ -9,7 +9,10 @@ use kube::{
     api::{ListParams, Patch, PatchParams},
 };
 use kubectl_basalt::{
-    access::read::{self, Target},
+    access::{
+        outage,
+        read::{self, Target},
+    },
     recovery,
 };
 use operations::EtcdBackup;
@@ -96,11 +99,9 @@ pub async fn request(target: &Target, cluster: &str) -> Result<u8> {
         .unwrap_or_else(Timestamp::now);
     let time = Timestamp::from_second(now.as_second() + 1)?;
     let patch = Patch::Merge(json!({"spec": {"requestedAt": time}}));
-    let generation = api
-        .patch(&name, &PatchParams::default(), &patch)
-        .await?
-        .metadata
-        .generation;
+    let parameters = PatchParams::default();
+    let requested = outage::retry(|| api.patch(&name, &parameters, &patch)).await?;
+    let generation = requested.metadata.generation;
     println!("Taking and verifying a snapshot of cluster {cluster}.");
     let started = Instant::now();
     let mut shown = 0;

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use jiff::Timestamp;
 use kubectl_basalt::{
     access::{
+        outage::OUTAGE,
         read::{self, Target},
         terminal::Lines,
     },
@@ -22,8 +23,6 @@ use kubectl_basalt::{
 use crate::arguments::{Options, Output};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Time for which reads may fail. A cluster that manages itself replaces its own API servers.
-const OUTAGE: Duration = Duration::from_secs(120);
 
 type ToText = fn(&Report, Timestamp) -> Result<String, fmt::Error>;
 

@@ -9,6 +9,7 @@ use kube::{
 };
 use kubectl_basalt::{
     access::{
+        outage,
         read::Target,
         terminal::{Lines, confirms},
     },
@@ -18,7 +19,7 @@ use operations::{
     EtcdRestore,
     restore::{EtcdRestoreSpec, Phase, reason},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     arguments::Restore,
@@ -154,14 +155,18 @@ async fn join(api: &Api<EtcdRestore>, running: &EtcdRestore, options: &Restore) 
     if options.skip_safety_snapshot {
         spec["skipSafetySnapshot"] = json!(true);
     }
-    api.patch(
-        &name,
-        &PatchParams::default(),
-        &Patch::Merge(json!({"spec": spec})),
-    )
-    .await?;
+    change_spec(api, &name, spec).await?;
     println!("EtcdRestore {name} runs already.");
     Ok(name)
+}
+
+async fn change_spec(api: &Api<EtcdRestore>, name: &str, spec: Value) -> Result<()> {
+    let parameters = PatchParams::default();
+    let patch = Patch::Merge(json!({"spec": spec}));
+    outage::retry(|| api.patch(name, &parameters, &patch))
+        .await
+        .with_context(|| format!("cannot change EtcdRestore {name}"))?;
+    Ok(())
 }
 
 struct Session<'a> {
@@ -223,10 +228,7 @@ impl Session<'_> {
                     {
                         return Ok(u8::from(!self.options.dry_run));
                     }
-                    let patch = Patch::Merge(json!({"spec": {"confirm": plan.id}}));
-                    self.api
-                        .patch(&self.name, &PatchParams::default(), &patch)
-                        .await?;
+                    change_spec(&self.api, &self.name, json!({"confirm": plan.id})).await?;
                     self.confirmed = Some(plan.id);
                     self.lines = Lines::start();
                 }

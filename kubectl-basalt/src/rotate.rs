@@ -10,9 +10,10 @@ use anyhow::{Context, Result, bail, ensure};
 use cluster_api::v1beta2::Machine;
 use kube::{
     Api, ResourceExt,
-    api::{DeleteParams, PostParams},
+    api::{DeleteParams, Patch, PatchParams, PostParams},
 };
 use kubectl_basalt::access::{
+    outage,
     read::Target,
     terminal::{Lines, confirms},
 };
@@ -164,20 +165,15 @@ async fn write(
             "abort": spec.abort,
         },
     });
-    let written = match api
-        .patch(name, &Default::default(), &kube::api::Patch::Merge(patch))
-        .await
-    {
+    let patch = Patch::Merge(patch);
+    let rotation = CredentialRotation::new(name, spec.clone());
+    let write = async || match api.patch(name, &PatchParams::default(), &patch).await {
         Err(kube::Error::Api(status)) if status.code == 404 => {
-            api.create(
-                &PostParams::default(),
-                &CredentialRotation::new(name, spec.clone()),
-            )
-            .await
+            api.create(&PostParams::default(), &rotation).await
         }
         patched => patched,
     };
-    written.map(drop).context(
+    outage::retry(write).await.map(drop).context(
         "cannot write the CredentialRotation; it needs the control plane provider of this release",
     )
 }

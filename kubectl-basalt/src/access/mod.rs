@@ -3,6 +3,7 @@
 
 pub mod adapter;
 pub mod client;
+pub mod outage;
 pub mod read;
 pub mod sites;
 pub mod terminal;
