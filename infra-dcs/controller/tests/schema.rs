@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use cluster_api::crd::compare::{Allowed, Difference, check_allowed, differences};
+use cluster_api::crd::compare::{Allowed, Difference, assert_allowed, differences};
 use serde_json::{Value, json};
 
 const fn addition(place: &'static str, reason: &'static str) -> Allowed {
@@ -172,16 +172,7 @@ fn matches_published_schemas_except_allowed_additions() {
         count += 1;
     }
     assert_eq!(count, 4);
-    let (unexplained, unused) = check_allowed(&found, ALLOWED);
-    assert!(
-        unexplained.is_empty(),
-        "differences without a reason:\n{}",
-        unexplained.join("\n")
-    );
-    assert!(
-        unused.is_empty(),
-        "reasons without a difference: {unused:?}"
-    );
+    assert_allowed(&found, ALLOWED);
     let is_widened = |difference: &Difference| {
         difference.place.starts_with(FAILURE_DOMAINS) || difference.place == SECRET_REQUIRED
     };

@@ -62,12 +62,26 @@ pub fn differences(generated: &Value, published: &Value) -> Vec<Difference> {
         .collect()
 }
 
-/// Returns the differences that are not allowed, and the allowed places without a difference. Tests
-/// expect both to be empty.
-pub fn check_allowed(
-    found: &[Difference],
-    allowed: &[Allowed],
-) -> (Vec<String>, Vec<&'static str>) {
+/// Checks that exactly the allowed places differ.
+///
+/// # Panics
+///
+/// If a difference has no reason, or a reason has no difference.
+pub fn assert_allowed(found: &[Difference], allowed: &[Allowed]) {
+    let (unexplained, unused) = check_allowed(found, allowed);
+    assert!(
+        unexplained.is_empty(),
+        "differences without a reason:\n{}",
+        unexplained.join("\n")
+    );
+    assert!(
+        unused.is_empty(),
+        "reasons without a difference: {unused:?}"
+    );
+}
+
+/// Returns the differences that are not allowed, and the allowed places without a difference.
+fn check_allowed(found: &[Difference], allowed: &[Allowed]) -> (Vec<String>, Vec<&'static str>) {
     let covers =
         |allowed: &Allowed, difference: &Difference| difference.place.contains(allowed.place);
     let unexplained = found

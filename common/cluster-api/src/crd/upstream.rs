@@ -4,7 +4,7 @@ use std::{fs, io};
 
 use serde_json::{Value, json};
 
-use super::compare::{Allowed, check_allowed, differences};
+use super::compare::{Allowed, assert_allowed, differences};
 
 /// Compares CRDs with the copies of upstream's CRDs in a folder. Fails if a copy cannot be read.
 ///
@@ -24,16 +24,7 @@ pub fn assert_matches(definitions: &[Value], folder: &str, allowed: &[Allowed]) 
         found.extend(differences(generated, &published));
         assert_labels_and_conversion(generated);
     }
-    let (unexplained, unused) = check_allowed(&found, allowed);
-    assert!(
-        unexplained.is_empty(),
-        "differences without a reason:\n{}",
-        unexplained.join("\n")
-    );
-    assert!(
-        unused.is_empty(),
-        "reasons without a difference: {unused:?}"
-    );
+    assert_allowed(&found, allowed);
     Ok(())
 }
 
