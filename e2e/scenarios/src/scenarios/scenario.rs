@@ -54,6 +54,27 @@ pub struct Variant {
     pub needs: &'static [Need],
 }
 
+impl Variant {
+    pub const fn memory(when: When) -> Self {
+        Self {
+            guests: Guests::Memory,
+            when,
+            needs: &[],
+        }
+    }
+
+    pub const fn sandbox(when: When) -> Self {
+        Self {
+            guests: Guests::Sandbox,
+            ..Self::memory(when)
+        }
+    }
+
+    pub const fn needing(self, needs: &'static [Need]) -> Self {
+        Self { needs, ..self }
+    }
+}
+
 /// The test runs that include a variant.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum When {

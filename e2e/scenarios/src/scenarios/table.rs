@@ -1,6 +1,6 @@
 //! The list of all scenarios.
 
-use environment::{cluster::BootFormat, network::Guests};
+use environment::cluster::BootFormat;
 use xtask::needs::Need;
 
 use super::{
@@ -44,28 +44,13 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Always,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::Soak,
-                needs: &[],
-            },
-        ],
+        variants: &[Variant::memory(When::Always), Variant::sandbox(When::Soak)],
         function: all_clusters!(crashes::at_every_effect),
     },
     Scenario {
         name: "the commands of the manual work",
         clusters: &[],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[Need::Jq],
-        }],
+        variants: &[Variant::memory(When::Always).needing(&[Need::Jq])],
         function: |context| Box::pin(manual::run(context.environment, context.progress)),
     },
     Scenario {
@@ -76,11 +61,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[Need::InMemoryProvider],
-        }],
+        variants: &[Variant::memory(When::InTurn).needing(&[Need::InMemoryProvider])],
         function: one_cluster!(upstream::in_memory::run),
     },
     Scenario {
@@ -91,11 +72,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::ClusterApiSpecs],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Remediation.run(context)),
     },
     Scenario {
@@ -106,11 +83,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::ClusterApiSpecs],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Adoption.run(context)),
     },
     Scenario {
@@ -121,11 +94,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::ClusterApiSpecs],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Drain.run(context)),
     },
     Scenario {
@@ -137,11 +106,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: all_clusters!(clusterctl::run),
     },
     Scenario {
@@ -152,11 +117,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: all_clusters!(clusterctl::move_during_handover),
     },
     Scenario {
@@ -175,11 +136,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 ..Cluster::DEFAULT
             },
         ],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: all_clusters!(site_differences::run),
     },
     Scenario {
@@ -190,11 +147,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(chinese_names::run),
     },
     Scenario {
@@ -205,11 +158,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: one_cluster!(in_place::run),
     },
     Scenario {
@@ -220,11 +169,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: all_clusters!(remediation::run),
     },
     Scenario {
@@ -235,11 +180,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::NextKubernetes],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::NextKubernetes])],
         function: all_clusters!(upgrade::run),
     },
     Scenario {
@@ -251,11 +192,11 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "air-gap",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::AddOns, Need::Registry, Need::NextKubernetes],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[
+            Need::AddOns,
+            Need::Registry,
+            Need::NextKubernetes,
+        ])],
         function: one_cluster!(air_gap::run),
     },
     Scenario {
@@ -267,16 +208,8 @@ pub const SCENARIOS: &[Scenario] = &[
             ..Cluster::DEFAULT
         }],
         variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Always,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::InTurn,
-                needs: &[],
-            },
+            Variant::memory(When::Always),
+            Variant::sandbox(When::InTurn),
         ],
         function: all_clusters!(lifecycle::scale),
     },
@@ -288,11 +221,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[Need::Flux],
-        }],
+        variants: &[Variant::memory(When::InTurn).needing(&[Need::Flux])],
         function: one_cluster!(gitops::run),
     },
     Scenario {
@@ -304,11 +233,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "cpaas-system-deleted",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: one_cluster!(mistakes::run),
     },
     Scenario {
@@ -321,16 +246,8 @@ pub const SCENARIOS: &[Scenario] = &[
             ..Cluster::DEFAULT
         }],
         variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Always,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::Always,
-                needs: &[Need::Backup],
-            },
+            Variant::memory(When::Always),
+            Variant::sandbox(When::Always).needing(&[Need::Backup]),
         ],
         function: |context| Box::pin(lifecycle::conformance(context)),
     },
@@ -353,16 +270,8 @@ pub const SCENARIOS: &[Scenario] = &[
             },
         ],
         variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Always,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::InTurn,
-                needs: &[],
-            },
+            Variant::memory(When::Always),
+            Variant::sandbox(When::InTurn),
         ],
         function: all_clusters!(lifecycle::run),
     },
@@ -397,11 +306,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 ..Cluster::DEFAULT
             },
         ],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: all_clusters!(flavors::run),
     },
     Scenario {
@@ -413,11 +318,7 @@ pub const SCENARIOS: &[Scenario] = &[
             boot: BootFormat::CloudConfig,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::InTurn)],
         function: all_clusters!(lifecycle::run),
     },
     Scenario {
@@ -428,11 +329,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::Always)],
         function: all_clusters!(default_template::run),
     },
     Scenario {
@@ -443,11 +340,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: one_cluster!(rotation::of_etcd_authority),
     },
     Scenario {
@@ -459,16 +352,8 @@ pub const SCENARIOS: &[Scenario] = &[
             ..Cluster::DEFAULT
         }],
         variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Always,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::InTurn,
-                needs: &[],
-            },
+            Variant::memory(When::Always),
+            Variant::sandbox(When::InTurn),
         ],
         function: all_clusters!(takeover::run),
     },
@@ -480,11 +365,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Always,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Always)],
         function: one_cluster!(machine_pool::run),
     },
     Scenario {
@@ -495,11 +376,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::InTurn)],
         function: one_cluster!(external::etcd),
     },
     Scenario {
@@ -510,11 +387,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::InTurn)],
         function: one_cluster!(external::certificate_authority),
     },
     Scenario {
@@ -525,11 +398,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Quick,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Quick)],
         function: all_clusters!(lifecycle::run),
     },
     Scenario {
@@ -541,16 +410,8 @@ pub const SCENARIOS: &[Scenario] = &[
             ..Cluster::DEFAULT
         }],
         variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Always,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::InTurn,
-                needs: &[],
-            },
+            Variant::memory(When::Always),
+            Variant::sandbox(When::InTurn),
         ],
         function: all_clusters!(bad_input::wrong_version),
     },
@@ -563,16 +424,8 @@ pub const SCENARIOS: &[Scenario] = &[
             ..Cluster::DEFAULT
         }],
         variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::Always,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::InTurn,
-                needs: &[],
-            },
+            Variant::memory(When::Always),
+            Variant::sandbox(When::InTurn),
         ],
         function: all_clusters!(bad_input::run),
     },
@@ -584,11 +437,11 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::AddOns, Need::KubernetesTests, Need::NodeImage],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[
+            Need::AddOns,
+            Need::KubernetesTests,
+            Need::NodeImage,
+        ])],
         function: all_clusters!(qemu::node_image),
     },
     Scenario {
@@ -599,11 +452,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::DebianHost],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::DebianHost])],
         function: one_cluster!(debian_host::run),
     },
     Scenario {
@@ -615,11 +464,7 @@ pub const SCENARIOS: &[Scenario] = &[
             boot: BootFormat::CloudConfig,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::PlainImage],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::PlainImage])],
         function: all_clusters!(qemu::plain_image),
     },
     Scenario {
@@ -630,11 +475,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::NodeImage],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::NodeImage])],
         function: all_clusters!(qemu::published),
     },
     Scenario {
@@ -645,11 +486,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Backup, Need::NodeImage],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::NodeImage])],
         function: one_cluster!(recovery::on_node_image),
     },
     Scenario {
@@ -669,11 +506,11 @@ pub const SCENARIOS: &[Scenario] = &[
                 ..Cluster::DEFAULT
             },
         ],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Release, Need::Backup, Need::Minio],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[
+            Need::Release,
+            Need::Backup,
+            Need::Minio,
+        ])],
         function: all_clusters!(self_hosted::run),
     },
     Scenario {
@@ -708,11 +545,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 ..Cluster::DEFAULT
             },
         ],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: all_clusters!(class::plans::run),
     },
     Scenario {
@@ -740,11 +573,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 ..Cluster::DEFAULT
             },
         ],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: all_clusters!(class::examples::run),
     },
     Scenario {
@@ -756,18 +585,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "earlier",
             ..Cluster::DEFAULT
         }],
-        variants: &[
-            Variant {
-                guests: Guests::Memory,
-                when: When::InTurn,
-                needs: &[],
-            },
-            Variant {
-                guests: Guests::Sandbox,
-                when: When::Soak,
-                needs: &[],
-            },
-        ],
+        variants: &[Variant::memory(When::InTurn), Variant::sandbox(When::Soak)],
         function: one_cluster!(class::earlier::run),
     },
     Scenario {
@@ -779,11 +597,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "outdated",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(outdated::run),
     },
     Scenario {
@@ -796,11 +610,7 @@ pub const SCENARIOS: &[Scenario] = &[
             endpoint: Endpoint::VirtualAddress,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::AddOns, Need::NextKubernetes],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns, Need::NextKubernetes])],
         function: one_cluster!(class::edits::run),
     },
     Scenario {
@@ -829,11 +639,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "monitored",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::Servers, Need::StateMetrics],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::Servers, Need::StateMetrics])],
         function: one_cluster!(neighbours::monitoring::run),
     },
     Scenario {
@@ -845,11 +651,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "argo",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::Servers, Need::ArgoCd],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::Servers, Need::ArgoCd])],
         function: one_cluster!(neighbours::argo_cd::run),
     },
     Scenario {
@@ -861,11 +663,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "operated",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::Operator],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::Operator])],
         function: one_cluster!(neighbours::operator::run),
     },
     Scenario {
@@ -878,11 +676,7 @@ pub const SCENARIOS: &[Scenario] = &[
             endpoint: Endpoint::VirtualAddress,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Servers],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Servers])],
         function: one_cluster!(neighbours::haproxy::run),
     },
     Scenario {
@@ -894,11 +688,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "arm64",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::Arm64],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::Arm64])],
         function: one_cluster!(neighbours::arm64::run),
     },
     Scenario {
@@ -909,11 +699,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::AddOns],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns])],
         function: one_cluster!(first_workload::run),
     },
     Scenario {
@@ -925,11 +711,7 @@ pub const SCENARIOS: &[Scenario] = &[
             endpoint: Endpoint::VirtualAddress,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::InTurn)],
         function: all_clusters!(virtual_address::run),
     },
     Scenario {
@@ -940,11 +722,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::EarlierReleases],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::EarlierReleases])],
         function: one_cluster!(earlier_releases::all_at_once),
     },
     Scenario {
@@ -955,11 +733,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[Need::EarlierReleases],
-        }],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::EarlierReleases])],
         function: one_cluster!(earlier_releases::one_at_a_time),
     },
     Scenario {
@@ -970,11 +744,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Backup, Need::EarlierReleases],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::EarlierReleases])],
         function: one_cluster!(earlier_releases::with_operations),
     },
     Scenario {
@@ -995,11 +765,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 ..Cluster::DEFAULT
             },
         ],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: all_clusters!(teams::run),
     },
     Scenario {
@@ -1010,11 +776,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(lifecycle::stays_available),
     },
     Scenario {
@@ -1025,11 +787,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 0,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(lost_quorum::run),
     },
     Scenario {
@@ -1040,11 +798,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Backup, Need::KubernetesTests],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::KubernetesTests])],
         function: one_cluster!(rotation::year::run),
     },
     Scenario {
@@ -1055,11 +809,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::KubernetesTests],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::KubernetesTests])],
         function: one_cluster!(kubernetes_tests::run),
     },
     Scenario {
@@ -1071,11 +821,7 @@ pub const SCENARIOS: &[Scenario] = &[
             boot: BootFormat::CloudConfig,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Backup, Need::Minio],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::Minio])],
         function: one_cluster!(recovery::with_crashes),
     },
     Scenario {
@@ -1086,11 +832,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Backup],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup])],
         function: one_cluster!(recovery::with_obstacles),
     },
     Scenario {
@@ -1101,11 +843,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::InTurn,
-            needs: &[Need::Backup, Need::Minio],
-        }],
+        variants: &[Variant::sandbox(When::InTurn).needing(&[Need::Backup, Need::Minio])],
         function: one_cluster!(recovery::take_over),
     },
     Scenario {
@@ -1116,11 +854,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(outages::follow_runbooks),
     },
     Scenario {
@@ -1131,11 +865,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 2,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(outages::name_faults),
     },
     Scenario {
@@ -1147,11 +877,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "guards-teams",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(guards::teams),
     },
     Scenario {
@@ -1163,11 +889,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "guards-outages",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(guards::outages),
     },
     Scenario {
@@ -1179,11 +901,7 @@ pub const SCENARIOS: &[Scenario] = &[
             namespace: "guards-soak",
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(guards::soak),
     },
     Scenario {
@@ -1194,11 +912,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[Need::Backup],
-        }],
+        variants: &[Variant::memory(When::InTurn).needing(&[Need::Backup])],
         function: one_cluster!(recovery::rehearse),
     },
     Scenario {
@@ -1209,11 +923,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(rotation::moved_and_aborted),
     },
     Scenario {
@@ -1224,11 +934,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[Need::Backup],
-        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup])],
         function: one_cluster!(rotation::of_everything),
     },
     Scenario {
@@ -1240,11 +946,7 @@ pub const SCENARIOS: &[Scenario] = &[
             boot: BootFormat::CloudConfig,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::Soak)],
         function: |context| Box::pin(rotation::rollout(context)),
     },
     Scenario {
@@ -1256,11 +958,7 @@ pub const SCENARIOS: &[Scenario] = &[
             endpoint: Endpoint::VirtualAddress,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::InTurn,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::InTurn)],
         function: |context| Box::pin(rotation::rollout(context)),
     },
     Scenario {
@@ -1272,11 +970,7 @@ pub const SCENARIOS: &[Scenario] = &[
             endpoint: Endpoint::VirtualAddress,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::Soak)],
         function: |context| Box::pin(rotation::rollout(context)),
     },
     Scenario {
@@ -1287,11 +981,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(crashes::at_every_third_point::<0>),
     },
     Scenario {
@@ -1302,11 +992,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(crashes::at_every_third_point::<1>),
     },
     Scenario {
@@ -1317,11 +1003,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Memory,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(crashes::at_every_third_point::<2>),
     },
     Scenario {
@@ -1332,11 +1014,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::DEFAULT
         }],
-        variants: &[Variant {
-            guests: Guests::Sandbox,
-            when: When::Soak,
-            needs: &[],
-        }],
+        variants: &[Variant::sandbox(When::Soak)],
         function: one_cluster!(crashes::at_slow_effects),
     },
 ];

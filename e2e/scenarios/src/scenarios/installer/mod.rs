@@ -8,19 +8,14 @@ mod planted;
 mod terminal;
 mod workstation;
 
-use environment::network::Guests;
 use xtask::needs::Need;
 
 pub use self::workstation::add_share;
 use super::scenario::{Variant, When};
 
-pub const VARIANT: Variant = Variant {
-    guests: Guests::Sandbox,
-    when: When::Soak,
-    needs: &[
-        Need::AddOns,
-        Need::Registry,
-        Need::Release,
-        Need::ManagementImages,
-    ],
-};
+pub const VARIANT: Variant = Variant::sandbox(When::Soak).needing(&[
+    Need::AddOns,
+    Need::Registry,
+    Need::Release,
+    Need::ManagementImages,
+]);
