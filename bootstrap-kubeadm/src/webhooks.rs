@@ -55,8 +55,13 @@ fn validate(
     path: &str,
     ignition: bool,
 ) -> Result<Vec<String>, Vec<FieldError>> {
+    let is_update = request.operation == Operation::Update;
+    // Most updates only set owners or labels.
+    if is_update && request.object["spec"] == request.old["spec"] {
+        return Ok(Vec::new());
+    }
     let mut found = violations(&request.object, pointer, path, ignition)?;
-    if request.operation == Operation::Update && !found.is_empty() {
+    if is_update && !found.is_empty() {
         // Ratcheting, as for schema rules: an invalid value that is already stored does not block
         // other changes.
         let before = violations(&request.old, pointer, path, ignition).unwrap_or_default();
@@ -99,7 +104,7 @@ fn part<T: serde::de::DeserializeOwned>(
     let Some(value) = object.pointer(pointer) else {
         return Ok(None);
     };
-    serde_json::from_value(value.clone())
+    T::deserialize(value)
         .map(Some)
         .map_err(|error| vec![FieldError::new(path, error.to_string())])
 }

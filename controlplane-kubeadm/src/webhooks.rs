@@ -271,8 +271,7 @@ fn validate_scale(
 }
 
 fn parse<T: serde::de::DeserializeOwned>(value: &Value, path: &str) -> Result<T, Vec<FieldError>> {
-    serde_json::from_value(value.clone())
-        .map_err(|error| vec![FieldError::new(path, error.to_string())])
+    T::deserialize(value).map_err(|error| vec![FieldError::new(path, error.to_string())])
 }
 
 fn to_response(found: Vec<Violation>) -> Result<Vec<String>, Vec<FieldError>> {

@@ -88,16 +88,22 @@ impl EtcdClient {
 
     /// Returns members, leader and alarms. Only this member's version is included.
     pub async fn view(&mut self) -> Result<EtcdClusterView, Error> {
-        let status = self.maintenance.status(StatusRequest {}).await;
+        // Together, the calls need one round trip through the port-forward.
+        let mut for_status = self.maintenance.clone();
+        let mut for_alarms = self.maintenance.clone();
+        let (status, alarms, members) = tokio::join!(
+            for_status.status(StatusRequest {}),
+            for_alarms.alarm(AlarmRequest::default()),
+            self.members()
+        );
         let status = status
             .map_err(|status| self.refused("Status", &status))?
             .into_inner();
-        let alarms = self.maintenance.alarm(AlarmRequest::default()).await;
         let alarms = alarms
             .map_err(|status| self.refused("Alarm", &status))?
             .into_inner()
             .alarms;
-        let mut members = self.members().await?;
+        let mut members = members?;
         // A caller that knows only an address does not know the name.
         let named = members
             .iter()

@@ -4,6 +4,9 @@
 /// API version of the KubeadmControlPlane in owner references.
 pub const API_VERSION: &str = "controlplane.cluster.x-k8s.io/v1beta2";
 
+/// Name of the controller in metrics and logs.
+pub const CONTROLLER: &str = "kubeadmcontrolplane";
+
 /// Finalizer of a KubeadmControlPlane.
 pub const FINALIZER: &str = "kubeadm.controlplane.cluster.x-k8s.io";
 /// Finalizer of an `EtcdRestore` that runs.

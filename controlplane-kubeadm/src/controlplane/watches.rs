@@ -21,7 +21,7 @@ use super::{
     status::delay::MAX_DELAY,
 };
 use crate::{
-    api::names::machine,
+    api::names::{CONTROLLER, machine},
     external_objects::ExternalObjects,
     replacement::Replacer,
     workload::{MachineConnector, PodConnector, WorkloadWatcher},
@@ -98,7 +98,7 @@ pub(crate) fn register(
     let of_machine = caches.clone();
     let enqueuer = manager
         .controller(
-            "kubeadmcontrolplane",
+            CONTROLLER,
             &control_planes,
             reconciler,
             settings.concurrency,

@@ -40,6 +40,8 @@ pub(crate) async fn serve(
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let acceptor = TlsAcceptor::from(Arc::new(tls));
     let graceful = GracefulShutdown::new();
+    // Until it has a state, a router builds a route and its layers for each request.
+    let router: Router = router.with_state(());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,

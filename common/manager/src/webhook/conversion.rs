@@ -2,11 +2,10 @@
 //! converted, the whole request fails.
 
 use axum::{
-    Json,
-    http::StatusCode,
+    http::{StatusCode, header::CONTENT_TYPE},
     response::{IntoResponse, Response},
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::managed_fields::WithoutManagedFields;
@@ -23,6 +22,22 @@ struct Request {
     desired: String,
     /// Of the metadata in the response, the API server takes only labels and annotations.
     objects: Vec<WithoutManagedFields>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Answer {
+    api_version: &'static str,
+    kind: &'static str,
+    response: Converted,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Converted {
+    uid: String,
+    result: Value,
+    converted_objects: Vec<Value>,
 }
 
 pub(super) async fn convert<F>(body: &[u8], convert: impl Fn(Value, String) -> F) -> Response
@@ -61,15 +76,21 @@ where
         // A long list must not block the controllers.
         tokio::task::consume_budget().await;
     }
-    let response = json!({"uid": uid, "result": result});
-    let mut review = json!({
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "ConversionReview",
-        "response": response,
-    });
-    // `json!` would copy them.
-    review["response"]["convertedObjects"] = Value::Array(converted);
-    Json(review).into_response()
+    let answer = Answer {
+        api_version: "apiextensions.k8s.io/v1",
+        kind: "ConversionReview",
+        response: Converted {
+            uid,
+            result,
+            converted_objects: converted,
+        },
+    };
+    // The answer is about as long as the request, so this buffer seldom grows.
+    let mut text = Vec::with_capacity(body.len());
+    match serde_json::to_writer(&mut text, &answer) {
+        Ok(()) => ([(CONTENT_TYPE, "application/json")], text).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    }
 }
 
 #[cfg(test)]

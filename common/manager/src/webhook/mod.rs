@@ -128,14 +128,9 @@ impl Webhooks {
         let count = from_fn(move |request: HttpRequest, next: Next| {
             count(Arc::clone(&metrics), request, next)
         });
-        self.router
-            .clone()
-            .layer(TimeoutLayer::with_status_code(
-                StatusCode::GATEWAY_TIMEOUT,
-                RESPONSE_TIMEOUT,
-            ))
-            .layer(CatchPanicLayer::new())
-            .layer(count)
+        let timeout = TimeoutLayer::with_status_code(StatusCode::GATEWAY_TIMEOUT, RESPONSE_TIMEOUT);
+        let layers = (count, CatchPanicLayer::new(), timeout);
+        self.router.clone().layer(layers)
     }
 
     /// Returns whether there are no webhooks.

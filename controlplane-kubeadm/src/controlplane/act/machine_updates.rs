@@ -12,7 +12,7 @@ use super::{
     super::{desired_state::DesiredState, objects, observe::ManagementState},
     Actor, config_reference, managed_fields,
 };
-use crate::api::names::{METADATA_MANAGER, machine};
+use crate::api::names::{CONTROLLER, METADATA_MANAGER, machine};
 
 impl Actor {
     /// Updates the fields of Machines and their objects that can change in place.
@@ -31,19 +31,38 @@ impl Actor {
                     .await?;
                 self.without_v1beta1.insert(uid, ());
             }
-            let desired = objects::updated_machine(&observed.desired, machine);
-            let body = json!(desired);
-            // The status is most of a Machine, and no part of the apply.
-            let current = json!(Machine {
-                metadata: machine.metadata.clone(),
-                spec: machine.spec.clone(),
-                status: None
-            });
-            if self.needs_apply(machine.uid(), &body, &current) {
-                fault::around("sync-machine", self.writer.apply(&desired, Some(machine))).await?;
-                self.record_applied(machine.uid(), &body);
-            }
+            self.sync_machine(observed, machine).await?;
             self.sync_metadata(observed, machine).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the desired fields to a Machine, unless it has them.
+    async fn sync_machine(
+        &self,
+        observed: &ManagementState,
+        machine: &Machine,
+    ) -> Result<(), ReconcileError> {
+        let uid = machine.uid().unwrap_or_default();
+        let control_plane = &observed.control_plane.metadata;
+        let versions = digest(&(
+            &machine.metadata.resource_version,
+            &control_plane.uid,
+            control_plane.generation,
+        ));
+        if self.in_sync.get(&uid) == Some(versions) {
+            self.metrics.record_apply(CONTROLLER, "Machine", false);
+            return Ok(());
+        }
+        let desired = objects::updated_machine(&observed.desired, machine);
+        let body = json!(desired);
+        // The status is most of a Machine, and no part of the apply.
+        let current = json!({"metadata": machine.metadata, "spec": machine.spec});
+        if self.needs_apply(machine.uid(), &body, &current) {
+            fault::around("sync-machine", self.writer.apply(&desired, Some(machine))).await?;
+            self.record_applied(machine.uid(), &body);
+        } else {
+            self.in_sync.insert(uid, versions);
         }
         Ok(())
     }
@@ -188,7 +207,7 @@ impl Actor {
         let applied = uid.and_then(|uid| self.applied.get(&uid));
         let is_needed = applied != Some(digest(desired)) || !has_all_fields(current, desired);
         self.metrics.record_apply(
-            "kubeadmcontrolplane",
+            CONTROLLER,
             desired["kind"].as_str().unwrap_or_default(),
             is_needed,
         );
@@ -252,11 +271,10 @@ fn deletion_patch(deletion: &MachineDeletionSpec, taints: &[MachineTaint]) -> Va
     json!({"spec": {"deletion": deletion, "taints": (!taints.is_empty()).then_some(taints)}})
 }
 
-/// Returns a digest of the body. Maps are sorted, so equal objects have equal digests within a
-/// process.
-fn digest(body: &Value) -> u64 {
+/// Returns a digest. JSON maps are sorted, so equal objects have equal digests within a process.
+fn digest(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    body.hash(&mut hasher);
+    value.hash(&mut hasher);
     hasher.finish()
 }
 

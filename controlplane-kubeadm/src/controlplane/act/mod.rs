@@ -99,6 +99,8 @@ pub struct Actor {
     /// This relies on applies not being reordered, so each carries the version of the object that
     /// was read.
     applied: BoundedCache<String, u64>,
+    /// Digest of the versions of a Machine and its control plane that needed no apply, by UID.
+    in_sync: BoundedCache<String, u64>,
     /// UIDs of Machines without deprecated conditions of this provider.
     without_v1beta1: BoundedCache<String, ()>,
 }
@@ -116,6 +118,7 @@ impl Actor {
             pods,
             metrics: manager.metrics(),
             applied: BoundedCache::new(MAX_OBJECTS),
+            in_sync: BoundedCache::new(MAX_OBJECTS),
             without_v1beta1: BoundedCache::new(MAX_OBJECTS),
         }
     }

@@ -434,8 +434,7 @@ fn objects<K: DeserializeOwned>(request: &Request) -> Result<(Option<K>, K), Vec
 }
 
 fn read<K: DeserializeOwned>(object: &Value) -> Result<K, Vec<FieldError>> {
-    serde_json::from_value(object.clone())
-        .map_err(|error| vec![FieldError::new("spec", error.to_string())])
+    K::deserialize(object).map_err(|error| vec![FieldError::new("spec", error.to_string())])
 }
 
 #[cfg(test)]
