@@ -1,21 +1,25 @@
-//! `cargo xtask bench`: builds releases of all binaries, and is replaced by the measurement.
+//! `cargo xtask bench`: builds the programs, and is replaced by the measurement.
 
 use std::{
-    os::unix::process::CommandExt,
+    fs,
+    os::unix::{fs::symlink, process::CommandExt},
+    path::{Path, PathBuf},
     process::{Command, ExitCode},
 };
 
 use anyhow::{Context, Result, bail};
 use xtask::{
     fleet::Managers,
-    packages,
+    packages, paths,
     progress::Progress,
-    toolchain::{Needs, Nodes, etcd},
+    providers::{self, RELEASED},
+    toolchain::{Needs, Nodes, Selection, etcd},
 };
 
 use crate::{
     Assets, Bench, Dcs, Fleet,
-    environment::{Build, prepare, sandbox_problem},
+    environment::{self, Build, Prepared, prepare, sandbox_problem},
+    release,
 };
 
 /// Measures the creation and the cost of one cluster.
@@ -30,7 +34,7 @@ pub fn backup(assets: &Assets, progress: &Progress) -> Result<ExitCode> {
     let mut e2e = with_nodes(assets, progress)?;
     packages::ensure_for_test("age", progress)?;
     etcd::directory(etcd::PINNED, progress)?;
-    crate::environment::build_backup(Build::Release, progress)?;
+    environment::build_backup(Build::Release, progress)?;
     Err(e2e.arg("backup").exec()).context("cannot start the measurement")
 }
 
@@ -56,16 +60,38 @@ pub fn fleet(fleet: &Fleet, progress: &Progress) -> Result<ExitCode> {
         nodes: Nodes::None,
         upstream: fleet.options.measured().contains(&Managers::Upstream),
     };
-    let mut e2e = prepare(
-        fleet.assets.assets.as_deref(),
-        needs,
-        Build::Release,
-        false,
-        progress,
-    )?
-    .e2e();
+    packages::ensure_build_tools(progress)?;
+    let programs = Selection::new(needs, Build::Release, fleet.assets.assets.as_deref())?;
+    let prepared = Prepared::new(programs.provide(progress)?, Build::Release);
+    let mut e2e = prepared.with_binaries(build_as_released(progress)?).e2e();
     e2e.arg("fleet").args(fleet.options.arguments());
     Err(e2e.exec()).context("cannot start the measurement")
+}
+
+/// Returns a directory with the products as a release has them, and with the test platform as tests
+/// build it. Linking and the features of libraries change the memory that a provider needs.
+fn build_as_released(progress: &Progress) -> Result<PathBuf> {
+    let platform = ["e2e", "basalt-dcs-simulator"];
+    environment::build_products("test platform", &platform, Build::Debug, progress)?;
+    let of_platform = environment::binaries(Build::Debug);
+    let of_products = release::binaries::build_native_products(progress)?;
+
+    let directory = paths::target().join("bench/bin");
+    fs::create_dir_all(&directory)?;
+    let link = |from: &Path, name: &str| {
+        let link = directory.join(name);
+        if link.is_symlink() {
+            fs::remove_file(&link)?;
+        }
+        symlink(from.join(name), link)
+    };
+    for name in platform {
+        link(&of_platform, name)?;
+    }
+    for name in providers::programs(RELEASED) {
+        link(&of_products, name)?;
+    }
+    Ok(directory)
 }
 
 /// Measures the creation of many machines.

@@ -44,6 +44,11 @@ impl Prepared {
         }
     }
 
+    /// Takes the binaries of this project from another directory.
+    pub fn with_binaries(self, binaries: PathBuf) -> Self {
+        Self { binaries, ..self }
+    }
+
     fn simulator(&self) -> Command {
         root::command(self.binaries.join("basalt-dcs-simulator"))
     }

@@ -28,6 +28,9 @@ pub struct Options {
     /// End after the idle phase, without scaling, upgrades, remediation and deletion
     #[arg(long)]
     pub short: bool,
+    /// After the idle phase, only upgrade the clusters
+    #[arg(long, conflicts_with = "short")]
+    pub upgrade_only: bool,
     /// Number of unrelated Secrets to create in the management cluster first. They must not
     /// increase the memory of a provider
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
@@ -104,6 +107,9 @@ impl Options {
         if self.short {
             arguments.push("--short".to_owned());
         }
+        if self.upgrade_only {
+            arguments.push("--upgrade-only".to_owned());
+        }
         arguments
     }
 }
@@ -144,6 +150,7 @@ mod tests {
                 "--managers=upstream",
                 "--idle=20",
                 "--foreign-secrets=5000",
+                "--upgrade-only",
             ],
             vec!["--beside-upstream", "--short", "--runs=3"],
         ] {

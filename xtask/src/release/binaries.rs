@@ -49,6 +49,14 @@ impl Architecture {
         }
     }
 
+    /// Fails if this machine cannot build for the architecture.
+    fn require(self) -> Result<()> {
+        match self.missing() {
+            Some(missing) => bail!("cannot build for {}; install {missing}", self.go_name()),
+            None => Ok(()),
+        }
+    }
+
     /// Returns what is missing to build for this architecture.
     fn missing(self) -> Option<String> {
         let libraries = command::output(Command::new("rustc").args([
@@ -79,12 +87,7 @@ impl Architecture {
 /// build.
 pub fn architectures(selected: &[Architecture]) -> Result<Vec<Architecture>> {
     for architecture in selected {
-        if let Some(missing) = architecture.missing() {
-            bail!(
-                "cannot build for {}; install {missing}",
-                architecture.go_name()
-            );
-        }
+        architecture.require()?;
     }
     if !selected.is_empty() {
         return Ok(selected.to_vec());
@@ -111,6 +114,16 @@ pub fn build_products(architecture: Architecture, progress: &Progress) -> Result
     let mut names = providers::programs(RELEASED);
     names.push(INSTALLER);
     Ok(build(&names, &["--release"], architecture, progress)?.join("release"))
+}
+
+/// Like [`build_products`], for the architecture of this machine.
+pub fn build_native_products(progress: &Progress) -> Result<PathBuf> {
+    let native = Architecture::value_variants()
+        .iter()
+        .find(|architecture| architecture.is_native());
+    let native = *native.context("a release has no programs for this machine")?;
+    native.require()?;
+    build_products(native, progress)
 }
 
 /// Builds programs of the test platform, and returns their directory. They enable other features of

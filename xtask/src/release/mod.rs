@@ -1,6 +1,6 @@
 //! `cargo xtask release`: builds everything that an installation of the providers needs.
 
-mod binaries;
+pub mod binaries;
 pub mod checksums;
 mod demo;
 mod etcd;

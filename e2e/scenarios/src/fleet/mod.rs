@@ -1,8 +1,8 @@
 //! `cargo xtask bench fleet`: measures many clusters with memory guests, optionally also with
 //! upstream's kubeadm providers.
 //!
-//! A run creates all clusters, eight at a time, and measures them while they are idle. Then it adds
-//! and removes a worker in each, upgrades control planes and workers to the next patch release,
+//! A run creates all clusters, eight at a time, and measures them while they are idle. Then it
+//! upgrades control planes and workers to the next patch release, adds and removes a worker,
 //! replaces a machine of every tenth cluster and disconnects a worker there, and deletes
 //! everything. Only the machines are simulated. Upstream's managers come from the same Go module as
 //! core and run with their own manifests and default flags, except that
@@ -144,9 +144,15 @@ fn file(options: &Options, managers: Managers, number: u8) -> Result<PathBuf> {
     };
     let dir = paths::target().join("bench");
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let short = if options.short { "-short" } else { "" };
+    let phases = if options.short {
+        "-short"
+    } else if options.upgrade_only {
+        "-upgrade"
+    } else {
+        ""
+    };
     let name = format!(
-        "fleet-{}x{}-{}-idle{}-secrets{}{short}{repeat}.json",
+        "fleet-{}x{}-{}-idle{}-secrets{}{phases}{repeat}.json",
         options.clusters,
         name(options.shape),
         name(managers),

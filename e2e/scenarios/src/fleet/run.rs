@@ -106,16 +106,20 @@ pub async fn run(
     if options.short {
         return Ok(());
     }
-    for (name, workers) in [("scale up", plan.workers + 1), ("scale down", plan.workers)] {
-        let scale = move |client, shape| actions::scale(client, shape, workers);
-        fleet.change(name, &all, scale, complete(workers)).await?;
-    }
+
     let machines = plan.machines(plan.workers);
     for (name, role) in UPGRADES {
         let upgrade =
             |client, shape| actions::upgrade(client, shape, role, plan.next_version.clone());
         let is_done = |state: &State| state.upgraded(machines, role, &plan.next_version);
         fleet.change(name, &all, upgrade, is_done).await?;
+    }
+    if options.upgrade_only {
+        return Ok(());
+    }
+    for (name, workers) in [("scale up", plan.workers + 1), ("scale down", plan.workers)] {
+        let scale = move |client, shape| actions::scale(client, shape, workers);
+        fleet.change(name, &all, scale, complete(workers)).await?;
     }
     fleet.remediate().await?;
     fleet.disconnect_workers(complete(plan.workers)).await?;
