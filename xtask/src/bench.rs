@@ -1,19 +1,18 @@
 //! `cargo xtask bench`: builds the programs, and is replaced by the measurement.
 
 use std::{
-    fs,
-    os::unix::{fs::symlink, process::CommandExt},
-    path::{Path, PathBuf},
+    os::unix::process::CommandExt,
+    path::PathBuf,
     process::{Command, ExitCode},
 };
 
 use anyhow::{Context, Result, bail};
 use xtask::{
     fleet::Managers,
-    packages, paths,
+    packages,
     progress::Progress,
     providers::{self, RELEASED},
-    toolchain::{Needs, Nodes, Selection, etcd},
+    toolchain::{self, Needs, Nodes, Selection, etcd},
 };
 
 use crate::{
@@ -62,8 +61,7 @@ pub fn fleet(fleet: &Fleet, progress: &Progress) -> Result<ExitCode> {
     };
     packages::ensure_build_tools(progress)?;
     let programs = Selection::new(needs, Build::Release, fleet.assets.assets.as_deref())?;
-    let prepared = Prepared::new(programs.provide(progress)?, Build::Release);
-    let mut e2e = prepared.with_binaries(build_as_released(progress)?).e2e();
+    let mut e2e = Prepared::new(programs.provide(progress)?, build_as_released(progress)?).e2e();
     e2e.arg("fleet").args(fleet.options.arguments());
     Err(e2e.exec()).context("cannot start the measurement")
 }
@@ -76,22 +74,11 @@ fn build_as_released(progress: &Progress) -> Result<PathBuf> {
     let of_platform = environment::binaries(Build::Debug);
     let of_products = release::binaries::build_native_products(progress)?;
 
-    let directory = paths::target().join("bench/bin");
-    fs::create_dir_all(&directory)?;
-    let link = |from: &Path, name: &str| {
-        let link = directory.join(name);
-        if link.is_symlink() {
-            fs::remove_file(&link)?;
-        }
-        symlink(from.join(name), link)
-    };
-    for name in platform {
-        link(&of_platform, name)?;
-    }
+    let mut binaries = platform.map(|name| (name, of_platform.join(name))).to_vec();
     for name in providers::programs(RELEASED) {
-        link(&of_products, name)?;
+        binaries.push((name, of_products.join(name)));
     }
-    Ok(directory)
+    toolchain::link(&binaries)
 }
 
 /// Measures the creation of many machines.

@@ -35,18 +35,13 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// Returns the directories for these Go programs and this build of the project.
-    pub fn new(toolchain: PathBuf, build: Build) -> Self {
+    /// Returns the directories for these Go programs and these binaries of the project.
+    pub fn new(toolchain: PathBuf, binaries: PathBuf) -> Self {
         Self {
             toolchain,
-            binaries: binaries(build),
+            binaries,
             image: OnceLock::new(),
         }
-    }
-
-    /// Takes the binaries of this project from another directory.
-    pub fn with_binaries(self, binaries: PathBuf) -> Self {
-        Self { binaries, ..self }
     }
 
     fn simulator(&self) -> Command {
@@ -151,7 +146,7 @@ pub fn prepare(
             .join()
             .map_err(|_| anyhow!("the build of the Go programs panicked"))?
     })?;
-    Ok(Prepared::new(toolchain, build))
+    Ok(Prepared::new(toolchain, binaries(build)))
 }
 
 /// Runs the simulator to build the Debian system of the guest image, which needs no Go program.

@@ -109,14 +109,17 @@ fn start(
             .join()
             .unwrap_or_else(|cause| panic::resume_unwind(cause))
     })?;
-    let management = Prepared::new(toolchain, Build::Debug);
+    let management = Prepared::new(toolchain, environment::binaries(Build::Debug));
     let mut command = command(options, guests, &management, progress)?;
     if let Some(folder) = user_folder {
         sudo::prepare(folder, &management.tool("kubectl"), &mut command)?;
     }
     let demo = Running::start(command, progress)?;
     if guests != Guests::Memory {
-        let nodes = Prepared::new(programs.provide(progress)?, Build::Debug);
+        let nodes = Prepared::new(
+            programs.provide(progress)?,
+            environment::binaries(Build::Debug),
+        );
         nodes.build_images(None, progress)?;
         if guests == Guests::Qemu {
             qemu::prepare(&nodes, image::NODE_IMAGE, progress)?;

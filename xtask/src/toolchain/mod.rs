@@ -498,7 +498,7 @@ fn go_subcommand(binary: &str) -> &'static [&'static str] {
 
 /// Creates a directory with symbolic links. Its name depends on their targets, so that concurrent
 /// runs with other binaries are not affected.
-fn link(chosen: &[(impl AsRef<str>, PathBuf)]) -> Result<PathBuf> {
+pub fn link(chosen: &[(impl AsRef<str>, PathBuf)]) -> Result<PathBuf> {
     let mut digest = Sha256::new();
     for (binary, path) in chosen {
         digest.update(binary.as_ref());
