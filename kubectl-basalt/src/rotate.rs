@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use cluster_api::v1beta2::Machine;
 use kube::{
     Api, ResourceExt,
@@ -106,11 +106,7 @@ pub async fn run(target: &Target, options: &Rotate) -> Result<u8> {
     if is_ready {
         status.evidence.iter().for_each(|line| println!("  {line}"));
     } else if status.serial < Some(spec.serial) {
-        // A refused rotation would start by itself when its obstacle ends.
-        match before {
-            Some(before) => write(&api, name, &before.spec).await?,
-            None => drop(api.delete(name, &DeleteParams::default()).await?),
-        }
+        withdraw(&api, name, before.as_ref()).await?;
         println!("Nothing was changed.");
     }
     Ok(u8::from(!is_ready))
@@ -176,6 +172,35 @@ async fn write(
     outage::retry(write).await.map(drop).context(
         "cannot write the CredentialRotation; it needs the control plane provider of this release",
     )
+}
+
+/// Undoes the request for a refused rotation, which would start by itself when its obstacle ends.
+async fn withdraw(
+    api: &Api<CredentialRotation>,
+    name: &str,
+    before: Option<&CredentialRotation>,
+) -> Result<()> {
+    let undo = async {
+        if let Some(before) = before {
+            return write(api, name, &before.spec).await;
+        }
+        let parameters = DeleteParams::default();
+        match outage::retry(|| api.delete(name, &parameters)).await {
+            // An attempt that failed may have deleted it.
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            deleted => Ok(deleted.map(drop)?),
+        }
+    };
+    let undone = tokio::select! {
+        undone = undo => undone,
+        _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
+    };
+    undone.with_context(|| {
+        format!(
+            "the rotation is still requested, and starts when its obstacle ends; to prevent that, \
+             run `kubectl delete credentialrotation {name}`"
+        )
+    })
 }
 
 /// Returns the spec, and the first stage that is not complete.
@@ -450,6 +475,29 @@ mod tests {
             assert_eq!(used_serial(&answer, &machines, &machines), Some(3));
             assert_eq!(used_serial(&answer, &machines, &[]), None);
         }
+    }
+
+    /// Returns an API that answers each request with the next error.
+    fn failing_with(codes: &'static [u16]) -> Api<CredentialRotation> {
+        let mut codes = codes.iter();
+        let service = tower::service_fn(move |_| {
+            let response = http::Response::builder().status(*codes.next().unwrap());
+            std::future::ready(response.body(kube::client::Body::empty()))
+        });
+        Api::default_namespaced(kube::Client::new(service, "default"))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn withdraws_a_refused_rotation_despite_an_outage() {
+        let api = failing_with(&[503, 404]);
+        withdraw(&api, "c", None).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn warns_of_a_refused_rotation_that_remains() {
+        let api = failing_with(&[403]);
+        let error = withdraw(&api, "c", None).await.unwrap_err();
+        assert!(error.to_string().contains("is still requested"));
     }
 
     #[test]
