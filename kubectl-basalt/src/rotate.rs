@@ -198,7 +198,7 @@ async fn withdraw(
     undone.with_context(|| {
         format!(
             "the rotation is still requested, and starts when its obstacle ends; to prevent that, \
-             run `kubectl delete credentialrotation {name}`"
+             delete CredentialRotation {name} in the namespace of the cluster"
         )
     })
 }
