@@ -88,6 +88,11 @@ pub fn system_run_dir(name: &str) -> PathBuf {
     Path::new(SYSTEM_STATE).join("e2e").join(name)
 }
 
+/// Directory in which the simulated site of the demo keeps the disks of its VMs.
+pub fn demo_disks() -> PathBuf {
+    run_dir("demo").join("site/disks")
+}
+
 /// Directory to which `cargo xtask release` writes by default.
 pub fn releases() -> PathBuf {
     workspace().join("target/releases")

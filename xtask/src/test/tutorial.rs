@@ -52,11 +52,15 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
         .process_group(0);
     let mut demo = demo.spawn().context("cannot start the demo")?;
     let result = wait_for_shell(&mut demo).and_then(|()| follow(options.record, progress));
+    let disks = paths::demo_disks();
+    let had_disks = disks.exists();
     // Like Ctrl-C. It fails only if the demo has ended.
     let _ = kill_process_group(Pid::from_child(&demo), Signal::INT);
     let status = demo.wait()?;
     result?;
     ensure!(status.success(), "the demo has ended with {status}");
+    ensure!(had_disks, "the demo had no disks in {}", disks.display());
+    ensure!(!disks.exists(), "the demo has left {}", disks.display());
     stage.done("");
     Ok(())
 }

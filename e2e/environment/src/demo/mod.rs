@@ -5,13 +5,13 @@ mod rebuilt;
 mod screen;
 mod shell;
 
-use std::{net::Ipv4Addr, pin::pin, time::Instant};
+use std::{fs, net::Ipv4Addr, pin::pin, time::Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
-use xtask::{milestone::Milestone, progress::Progress};
+use xtask::{milestone::Milestone, paths, progress::Progress};
 
 use self::{builds::Builds, shell::Shell};
 use crate::{
@@ -100,8 +100,21 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     let stage = progress.stage("stopping");
     let logs = environment.logs().to_path_buf();
     environment.stop().await;
+    // After a failure, the disks may hold the logs that explain it.
+    if result.is_ok() {
+        delete_disks()?;
+    }
     stage.done(format!("logs: {}", logs.display()));
     result
+}
+
+/// Deletes the disks of the VMs. They take gigabytes, and the next demo starts without them.
+fn delete_disks() -> Result<()> {
+    let disks = paths::demo_disks();
+    if disks.exists() {
+        fs::remove_dir_all(&disks).with_context(|| format!("cannot delete {}", disks.display()))?;
+    }
+    Ok(())
 }
 
 /// Returns the address of the control plane's fourth pool entry.
