@@ -1,10 +1,12 @@
 //! Paths of the workspace, its build output and the cache.
 
 use std::{
-    env,
+    env, fs,
     path::{Path, PathBuf},
     sync::LazyLock,
 };
+
+use anyhow::{Context, Result};
 
 use crate::root;
 
@@ -91,6 +93,14 @@ pub fn system_run_dir(name: &str) -> PathBuf {
 /// Directory in which the simulated site of the demo keeps the disks of its VMs.
 pub fn demo_disks() -> PathBuf {
     run_dir("demo").join("site/disks")
+}
+
+/// Removes a directory with its contents, if it exists.
+pub fn remove_directory(path: &Path) -> Result<()> {
+    if path.exists() {
+        fs::remove_dir_all(path).with_context(|| format!("cannot remove {}", path.display()))?;
+    }
+    Ok(())
 }
 
 /// Directory to which `cargo xtask release` writes by default.

@@ -87,9 +87,7 @@ impl Package {
     pub fn write(&self) -> Result<()> {
         let partial = self.directory.with_file_name("partial");
         for directory in [&partial, &self.directory] {
-            if directory.exists() {
-                fs::remove_dir_all(directory)?;
-            }
+            paths::remove_directory(directory)?;
         }
         fs::create_dir_all(&partial)
             .with_context(|| format!("cannot create {}", partial.display()))?;

@@ -8,6 +8,8 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 
+use crate::paths;
+
 /// A locked directory. The lock ends with the process.
 #[derive(Debug)]
 pub struct RunFolder {
@@ -24,10 +26,7 @@ impl RunFolder {
         }
         // The lock must not be in the directory, which is emptied.
         let lock = lock(&path.with_extension("lock"))?;
-        if path.exists() {
-            fs::remove_dir_all(&path)
-                .with_context(|| format!("cannot empty {}", path.display()))?;
-        }
+        paths::remove_directory(&path)?;
         fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self { path, _lock: lock })
     }

@@ -39,9 +39,7 @@ pub fn root(name: &str, packages: &str, progress: &Progress) -> Result<PathBuf> 
         return Ok(folder);
     }
     let part = paths::cache().join(format!(".{name}.part"));
-    if part.exists() {
-        fs::remove_dir_all(&part)?;
-    }
+    paths::remove_directory(&part)?;
     fs::create_dir_all(&part).with_context(|| format!("cannot create {}", part.display()))?;
     let stage = progress.stage(name);
     // Without package lists, as in a new container, the first download fails.

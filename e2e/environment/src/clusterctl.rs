@@ -10,6 +10,7 @@ use anyhow::Result;
 use tokio::process::Command;
 use xtask::{
     fleet::Managers,
+    paths,
     providers::{DEFAULT_REGISTRY, PROVIDERS},
     releases::Release,
     repository::{self, Repository},
@@ -32,9 +33,7 @@ pub struct Clusterctl {
 impl Clusterctl {
     /// Writes a new repository with the providers of the workspace, or only those of a release.
     pub fn create(inputs: &Inputs, dir: PathBuf, release: Option<&Release>) -> Result<Self> {
-        if dir.exists() {
-            fs::remove_dir_all(&dir)?;
-        }
+        paths::remove_directory(&dir)?;
         fs::create_dir_all(&dir)?;
         if let Some(given) = &inputs.repository {
             symlink(given, dir.join("repository"))?;

@@ -219,9 +219,7 @@ fn work_directory(cache: &Path) -> Result<(PathBuf, fs::File)> {
         )
     })?;
     let work = cache.join("work");
-    if work.exists() {
-        fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
-    }
+    paths::remove_directory(&work)?;
     // It holds the addresses of mirrors, which can have passwords.
     fs::DirBuilder::new().mode(0o700).create(&work)?;
     Ok((work, lock))

@@ -106,9 +106,7 @@ fn unpack(architecture: Architecture, mirror: &[String], progress: &Progress) ->
     let root = paths::target()
         .join("keepalived")
         .join(architecture.go_name());
-    if root.exists() {
-        fs::remove_dir_all(&root).with_context(|| format!("cannot remove {}", root.display()))?;
-    }
+    paths::remove_directory(&root)?;
     fs::create_dir_all(&root)?;
     let mut unpack = Command::new("mmdebstrap");
     unpack.args([

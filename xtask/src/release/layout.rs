@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use oci_image::Image;
 use serde_json::json;
-use xtask::progress::Progress;
+use xtask::{paths, progress::Progress};
 
 use super::checksums::files;
 
@@ -61,9 +61,7 @@ impl Layout<'_> {
             labels[REVISION] = json!(self.revision);
         }
         let layout = self.path("");
-        if layout.exists() {
-            fs::remove_dir_all(&layout)?;
-        }
+        paths::remove_directory(&layout)?;
         oci_image::write_layout(&layout, self.version, images)
             .with_context(|| format!("cannot write {}", layout.display()))?;
         let size: u64 = files(&layout)?

@@ -27,9 +27,7 @@ pub fn build(progress: &Progress) -> Result<()> {
 
 fn build_with(options: &[&str], progress: &Progress) -> Result<()> {
     let stage = progress.stage("release");
-    if paths::test_release().exists() {
-        fs::remove_dir_all(paths::test_release())?;
-    }
+    paths::remove_directory(&paths::test_release())?;
     command::run(
         release(&paths::test_release())
             .arg("--architectures=amd64")

@@ -112,9 +112,7 @@ fn debian_root(progress: &Progress) -> Result<PathBuf> {
         return Ok(root);
     }
     let part = root.with_extension("part");
-    if part.exists() {
-        fs::remove_dir_all(&part)?;
-    }
+    paths::remove_directory(&part)?;
     let stage = progress.stage("Debian for the conformance tests");
     // An interrupted installation leaves mounts in the target.
     let mut create = Command::new("unshare");

@@ -5,7 +5,7 @@ mod rebuilt;
 mod screen;
 mod shell;
 
-use std::{fs, net::Ipv4Addr, pin::pin, time::Instant};
+use std::{net::Ipv4Addr, pin::pin, time::Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
@@ -100,21 +100,12 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     let stage = progress.stage("stopping");
     let logs = environment.logs().to_path_buf();
     environment.stop().await;
-    // After a failure, the disks may hold the logs that explain it.
+    // The disks take gigabytes. After a failure, they may hold the logs that explain it.
     if result.is_ok() {
-        delete_disks()?;
+        paths::remove_directory(&paths::demo_disks())?;
     }
     stage.done(format!("logs: {}", logs.display()));
     result
-}
-
-/// Deletes the disks of the VMs. They take gigabytes, and the next demo starts without them.
-fn delete_disks() -> Result<()> {
-    let disks = paths::demo_disks();
-    if disks.exists() {
-        fs::remove_dir_all(&disks).with_context(|| format!("cannot delete {}", disks.display()))?;
-    }
-    Ok(())
 }
 
 /// Returns the address of the control plane's fourth pool entry.
