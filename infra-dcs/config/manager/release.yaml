@@ -5,4 +5,4 @@ metadata:
   name: capdcs-release
   namespace: capdcs-system
 data:
-  LOAD_BALANCER_IMAGE: registry.invalid/basalt-keepalived:v0.3.0
+  LOAD_BALANCER_IMAGE: registry.invalid/basalt-keepalived:v0.4.0
