@@ -4,7 +4,7 @@
 //! `<directory>-rbac`. This keeps the code that builds schemas out of the provider's binary. The
 //! examples are built for the whole workspace, as tests are, so that both share their dependencies.
 //! The program `reference` prints the manual's pages about fields, flags, metrics and Events.
-//! Cluster templates are assembled from the files in their `src` directory.
+//! The class is assembled from the files in `infra-dcs/templates/src`.
 
 mod templates;
 

@@ -37,7 +37,9 @@ metadata:
 spec:
   template:
     spec:
-      # include renewal.yaml
+      rollout:
+        before:
+          certificatesExpiryDays: 90 # Machines are replaced before their certificates expire.
       kubeadmConfigSpec: {format: cloud-config}
 ---
 apiVersion: bootstrap.cluster.x-k8s.io/v1beta2
@@ -64,7 +66,10 @@ spec:
     naming:
       template: "{{ .cluster.name }}-control-plane"
     healthCheck:
-      # include control-plane-health.yaml
+      # include checks.yaml
+      remediation:
+        triggerIf:
+          unhealthyLessThanOrEqualTo: 1
   workers:
     machineDeployments:
     - class: workers
@@ -73,7 +78,10 @@ spec:
       infrastructure:
         templateRef: {apiVersion: infrastructure.cluster.x-k8s.io/v1beta1, kind: DCSMachineTemplate, name: basalt-v1}
       healthCheck:
-        # include worker-health.yaml
+        # include checks.yaml
+        remediation:
+          triggerIf:
+            unhealthyLessThanOrEqualTo: 50%
   variables:
   # include class/variables.yaml
   patches:

@@ -7,6 +7,7 @@
 )]
 
 mod dependencies;
+mod frozen_templates;
 mod libraries;
 mod links;
 mod node_image;

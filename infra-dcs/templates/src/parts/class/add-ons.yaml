@@ -21,7 +21,23 @@ metadata:
     clusterctl.cluster.x-k8s.io/move: "" # It has no owner while no cluster selects the add-on.
 data:
   flannel.yaml: |
-    # include flannel-rights.yaml
+    apiVersion: v1
+    kind: ServiceAccount
+    metadata: {name: flannel, namespace: kube-system}
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRole
+    metadata: {name: "basalt:flannel"}
+    rules:
+    - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+    - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRoleBinding
+    metadata: {name: "basalt:flannel"}
+    roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "basalt:flannel"}
+    subjects:
+    - {kind: ServiceAccount, name: flannel, namespace: kube-system}
     ---
     apiVersion: v1
     kind: ConfigMap
@@ -32,10 +48,46 @@ data:
       configure-cni.sh: |
         # include configure-cni.sh
     ---
-    # include flannel-daemons.yaml
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: flannel, namespace: kube-system}
+    spec:
+      selector:
+        matchLabels: {k8s-app: flannel}
+      template:
+        metadata:
+          labels: {k8s-app: flannel}
+        spec:
+          serviceAccountName: flannel
+          priorityClassName: system-node-critical
+          hostNetwork: true
+          tolerations:
+          - operator: Exists
+          containers:
+          - name: flanneld
+            env:
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            lifecycle:
+              postStart:
+                exec:
+                  command: [/bin/sh, /etc/kube-flannel/configure-cni.sh]
+            resources:
+              requests: {cpu: 100m, memory: 64Mi}
+            securityContext:
+              capabilities:
+                add: [NET_ADMIN, NET_RAW]
+            volumeMounts:
+            - {name: settings, mountPath: /etc/kube-flannel, readOnly: true}
+            - {name: lease, mountPath: /run/flannel}
+            - {name: cni, mountPath: /etc/cni/net.d}
+            - {name: xtables-lock, mountPath: /run/xtables.lock}
             image: ghcr.io/flannel-io/flannel:v0.28.9
             command: [/bin/sh, /etc/kube-flannel/start.sh]
-          # include flannel-volumes.yaml
+          volumes:
+          - {name: lease, emptyDir: {}}
+          - {name: cni, hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}}
+          - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
           - name: settings
             projected:
               sources:

@@ -71,7 +71,11 @@ files:
 {{- with .proxy }}
 {{- $services := dig "cluster" "network" "services" (list "10.96.0.0/12") $.builtin }}
 -
-  # include registry/proxy-unit.yaml
+  path: /etc/systemd/system/containerd.service.d/proxy.conf
+  permissions: "0644"
+  content: |
+    [Service]
+    EnvironmentFile=/etc/containerd/proxy.env
 - path: /etc/containerd/proxy.env
   permissions: "0600"
   content: |

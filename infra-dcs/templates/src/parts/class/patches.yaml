@@ -1,7 +1,10 @@
 - name: cluster
   definitions:
   - selector:
-      # include cluster-selector.yaml
+      apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
+      kind: DCSClusterTemplate
+      matchResources:
+        infrastructureCluster: true
     jsonPatches:
     - op: replace
       path: /spec/template/spec
@@ -71,7 +74,11 @@
 - name: workers
   definitions:
   - selector:
-      # include worker-selector.yaml
+      apiVersion: bootstrap.cluster.x-k8s.io/v1beta2
+      kind: KubeadmConfigTemplate
+      matchResources:
+        machineDeploymentClass:
+          names: [workers]
     jsonPatches:
     - op: replace
       path: /spec/template/spec
@@ -91,7 +98,10 @@
 - name: control-plane
   definitions:
   - selector:
-      # include control-plane-selector.yaml
+      apiVersion: controlplane.cluster.x-k8s.io/v1beta2
+      kind: KubeadmControlPlaneTemplate
+      matchResources:
+        controlPlane: true
     jsonPatches:
     - op: add
       path: /spec/template/spec/rollout/strategy
@@ -113,7 +123,8 @@
           - {path: /etc/kubernetes/pki/oidc-ca.crt, permissions: "0644", content: {{ toJson . }} }
           {{- end }}
           postKubeadmCommands:
-          # include hardening/control-plane-commands.yaml
+          # include hardening/node-commands.yaml
+          - install -d -m 700 /var/lib/etcd # The root of a new file system is open to all users.
           {{- range .postKubeadmCommands }}
           - {{ toJson . }}
           {{- end }}
@@ -161,7 +172,14 @@
           encryptionAlgorithm: ECDSA-P256
           apiServer:
             extraArgs: {{ template "arguments" list $server $apiServer $oidc $user.apiServer }}
-            # include hardening/api-server-volumes.yaml
+            extraVolumes:
+            - name: encryption-provider
+              hostPath: /etc/kubernetes/encryption-provider.conf
+              mountPath: /etc/kubernetes/encryption-provider.conf
+              pathType: File
+              readOnly: true
+            - {name: policies, hostPath: /etc/kubernetes/policies, mountPath: /etc/kubernetes/policies, pathType: Directory, readOnly: true}
+            - {name: audit-log, hostPath: /var/log/kubernetes, mountPath: /var/log/kubernetes, pathType: DirectoryOrCreate}
           controllerManager:
             extraArgs: {{ template "arguments" list $server $controllers $user.controllerManager }}
           scheduler:

@@ -1,4 +1,0 @@
-apiVersion: controlplane.cluster.x-k8s.io/v1beta2
-kind: KubeadmControlPlaneTemplate
-matchResources:
-  controlPlane: true

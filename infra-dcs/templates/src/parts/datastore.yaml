@@ -1,5 +1,0 @@
-datastoreClusterName: |2-
-  ${DCS_DATASTORE_CLUSTER}
-datastoreName: |2-
-  ${DCS_DATASTORE}
-${DCS_DISK_PROVISIONING/${DCS_DISK_PROVISIONING:=-}/provisioning: }${DCS_DISK_PROVISIONING}

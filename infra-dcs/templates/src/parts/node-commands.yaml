@@ -1,2 +1,0 @@
-preKubeadmCommands:
-- sh /etc/containerd/registry-setup.sh || exit 1

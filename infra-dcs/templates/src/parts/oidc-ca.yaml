@@ -1,3 +1,0 @@
-path: /etc/kubernetes/pki/oidc-ca.crt
-permissions: "0644"
-encoding: base64

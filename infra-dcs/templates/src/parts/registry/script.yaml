@@ -1,4 +1,0 @@
-path: /etc/containerd/inside/setup.sh
-permissions: "0644"
-content: |
-  # include registry/setup.sh

@@ -1,3 +1,0 @@
-# if DCS_CONTROL_PLANE_VRID
-vrid: ${DCS_CONTROL_PLANE_VRID}
-# end

@@ -1,4 +1,0 @@
-# include checks.yaml
-remediation:
-  triggerIf:
-    unhealthyLessThanOrEqualTo: 50%
