@@ -182,10 +182,12 @@ pub(super) fn texts(value: &[u8]) -> Vec<TextFile> {
             text: text_of(file).ok()??,
         })
     });
+    let commands = document[COMMANDS].as_array().into_iter().flatten();
+    let commands: Vec<_> = commands.filter_map(Value::as_str).collect();
     files
         .chain([TextFile {
             path: COMMANDS.to_owned(),
-            text: document[COMMANDS].to_string(),
+            text: commands.join("\n"),
         }])
         .collect()
 }

@@ -11,7 +11,16 @@ spec:
   containers:
   - name: keepalived
     image: "@IMAGE@"
-    command: [keepalived, --dont-fork, --log-console, --vrrp]
+    imagePullPolicy: IfNotPresent # The registry may be down at a reboot.
+    # keepalived does not start beside the PID files of a predecessor. /dev is in memory, and new in each container.
+    command: [keepalived, --dont-fork, --log-console, --vrrp, --pid=/dev/keepalived.pid, --vrrp_pid=/dev/vrrp.pid]
+    startupProbe: # Otherwise a container that keeps crashing is ready at each start.
+      exec:
+        command: [/bin/sh, -c, test -s /dev/vrrp.pid]
+      initialDelaySeconds: 3
+      periodSeconds: 3
+      timeoutSeconds: 10
+      failureThreshold: 40
     resources:
       requests:
         cpu: 100m
@@ -24,12 +33,8 @@ spec:
     - name: configuration
       mountPath: /etc/keepalived
       readOnly: true
-    - name: run
-      mountPath: /run
   volumes:
   - name: configuration
     hostPath:
       path: /etc/keepalived
       type: Directory
-  - name: run
-    emptyDir: {}

@@ -7,6 +7,7 @@ mod disks;
 mod ignition;
 mod network;
 mod node_labels;
+mod own_pod;
 mod shell;
 mod shutdown;
 #[cfg(test)]
@@ -29,7 +30,7 @@ pub use disks::{
     Disk, Role, as_attached as disks_as_attached, of_entry as disks_of_entry,
     of_template as disks_of_template,
 };
-pub use virtual_address::is_served_by_user;
+pub use own_pod::is_served_by_user;
 
 /// Path of the script that sets up the disks. Manifests may call it again in `preKubeadmCommands`.
 pub const DISK_SETUP_PATH: &str = "/etc/disk-setup.sh";

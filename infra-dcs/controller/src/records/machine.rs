@@ -223,6 +223,10 @@ pub struct Media {
     /// Default image with which the boot data serves the virtual address of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_balancer_image: Option<String>,
+    /// Whether the boot data has a pod of keepalived that starts again after a crash. That of
+    /// version 0.3 and earlier does not, and `kubectl basalt doctor` names its machines.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keepalived_restarts: bool,
 }
 
 impl Media {

@@ -127,6 +127,7 @@ async fn only_control_plane_machines_serve_the_virtual_address() {
         world.start();
         let media = world.until("uploaded", || record(&world).media).await;
         assert_eq!(media.load_balancer_image.as_deref(), recorded);
+        assert_eq!(media.keepalived_restarts, labels == &control_plane);
         let document =
             ignition::parse(&world.site.lock().medium.take().unwrap().user_data).unwrap();
         let pod = document

@@ -267,56 +267,6 @@ fn advertises_primary_address_unless_user_chose_one() {
 }
 
 #[test]
-fn recognizes_static_pod_of_user_for_virtual_address() {
-    let file = |path: &str, content: &str| json!({"path": path, "content": content});
-    let pod = |content: &str| file("/etc/kubernetes/manifests/own.yaml", content);
-    for (files, commands, expected) in [
-        (json!([pod("address: 10.0.0.1")]), "", true),
-        (
-            json!([pod("own"), file("/etc/own.conf", "10.0.0.1/32")]),
-            "",
-            true,
-        ),
-        (
-            json!([]),
-            "generate --address 10.0.0.1 > /etc/kubernetes/manifests/own.yaml",
-            true,
-        ),
-        (
-            json!([
-                pod("10.0.0.10"),
-                file("/run/kubeadm/kubeadm.yaml", "10.0.0.1:6443")
-            ]),
-            "",
-            false,
-        ),
-        (
-            json!([file("/etc/environment", "NO_PROXY=10.0.0.1")]),
-            include_str!("../../../../../common/kubeadm/src/stop-api-server.sh"),
-            false,
-        ),
-    ] {
-        let value = json!({"write_files": files, "runcmd": [commands]}).to_string();
-        assert_eq!(
-            is_served_by_user(Format::CloudConfig, value.as_bytes(), "10.0.0.1"),
-            expected,
-            "{value}"
-        );
-    }
-    let files = [::ignition::v3::File::new(
-        "/etc/kubernetes/manifests/own.yaml",
-        b"10.0.0.1",
-        0o600,
-    )];
-    let value = json!({"ignition": {"version": "3.3.0"}, "storage": {"files": files}}).to_string();
-    assert!(is_served_by_user(
-        Format::Ignition,
-        value.as_bytes(),
-        "10.0.0.1"
-    ));
-}
-
-#[test]
 fn keeps_jinja_expressions() {
     let expression = r#"{{ ds.meta_data["local_hostname"] }}"#;
     let value = format!(

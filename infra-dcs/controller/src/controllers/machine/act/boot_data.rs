@@ -137,6 +137,7 @@ impl MachineReconciler {
             data: media::digest_of(value),
             slots,
             load_balancer_image,
+            keepalived_restarts: balancer.is_some_and(|balancer| balancer.image.is_some()),
             encryption: encryption.map(|encryption| encryption.keys),
             ..Media::default()
         };
