@@ -46,6 +46,9 @@ pub const RETAIN_VM: &str = "cpaas.io/retain-vm";
 /// Annotation on a Machine whose deletion cannot end because its host has failed. A person vouches
 /// that its VM never starts again, so no operation waits for it.
 pub const ASSUMED_OFF: &str = "operations.cluster.x-k8s.io/assumed-off";
+/// Annotation on a Machine that a repair deletes. Without a quorum, its Node keeps its last status.
+/// Core's probe may not show that for minutes, because it succeeds with an API server without etcd.
+pub const QUORUM_LOST: &str = "operations.cluster.x-k8s.io/quorum-lost";
 /// Annotation on Machines that are deleted without draining their Node.
 pub const EXCLUDE_DRAINING: &str = "machine.cluster.x-k8s.io/exclude-node-draining";
 /// Annotation on Machines that are deleted without waiting for the volumes of their Node.

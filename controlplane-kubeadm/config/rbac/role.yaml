@@ -153,6 +153,13 @@ rules:
   verbs:
   - get
 - apiGroups:
+  - addons.cluster.x-k8s.io
+  resources:
+  - clusterresourcesetbindings
+  verbs:
+  - get
+  - patch
+- apiGroups:
   - operations.cluster.x-k8s.io
   resources:
   - etcdbackups

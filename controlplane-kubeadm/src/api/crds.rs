@@ -477,6 +477,12 @@ fn manager_rules() -> Vec<Value> {
         rule(&[""], &["namespaces"], &["get"]),
         // A restore refuses the cluster whose Nodes are those of the management cluster.
         rule(&[""], &["nodes"], &["get"]),
+        // It has the add-ons applied again that its snapshot lacks.
+        rule(
+            &["addons.cluster.x-k8s.io"],
+            &["clusterresourcesetbindings"],
+            &["get", "patch"],
+        ),
         // A rotation requests snapshots, and checks and requests rollouts of workers.
         rule(&[operations::GROUP], &["etcdbackups"], &["list", "patch"]),
         rule(

@@ -156,6 +156,17 @@ const RARELY_USED: &[Exception] = &[
         verb: "get",
         resource_suffix: "kubeadmconfigtemplates",
     },
+    // For restores, which need real nodes.
+    Exception {
+        providers: &[CONTROL_PLANE],
+        verb: "get",
+        resource_suffix: "clusterresourcesetbindings",
+    },
+    Exception {
+        providers: &[CONTROL_PLANE],
+        verb: "patch",
+        resource_suffix: "clusterresourcesetbindings",
+    },
     // For rotations of clusters with backups.
     Exception {
         providers: &[CONTROL_PLANE],

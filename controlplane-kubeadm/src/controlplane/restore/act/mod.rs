@@ -1,10 +1,12 @@
 //! Performs the steps of a restore, and writes its status.
 
+mod add_ons;
+
 use std::time::Duration;
 
 use cluster_api::{
     conditions::{ConditionUpdate, types::READY, update_conditions},
-    labels::{ASSUMED_OFF, EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT, SKIP_REMEDIATION},
+    labels::{ASSUMED_OFF, EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT, QUORUM_LOST, SKIP_REMEDIATION},
     v1beta2::Cluster,
 };
 use jiff::Timestamp;
@@ -41,6 +43,7 @@ pub const EFFECTS: &[&str] = &[
     "repair-quorum",
     "delete-nodes",
     "restore-authorities",
+    "reset-add-ons",
     "assume-off",
     "write-restore-status",
     "release-restore",
@@ -219,7 +222,7 @@ impl ControlPlaneReconciler {
                     .await
             }
             Step::CreateMachine(name) => self.create_receiver(observed, facts, restore, name).await,
-            Step::Fence(machines) => self.fence(observed, machines).await,
+            Step::Fence(machines) => self.fence(observed, restore, machines).await,
             Step::Repair(progress) => {
                 self.repair(inspection, progress).await?;
                 let finishing = Progress {
@@ -230,6 +233,9 @@ impl ControlPlaneReconciler {
                 self.record_progress(observed, restore, finishing).await
             }
             Step::CleanUp(progress) => {
+                if let Some(snapshot) = &progress.plan.data_time {
+                    add_ons::reset(&self.actor.writer, &observed.cluster, snapshot.0).await?;
+                }
                 let workers = Some(self.clean_up(observed, inspection, restore).await?);
                 self.record_progress(
                     observed,
@@ -322,12 +328,17 @@ impl ControlPlaneReconciler {
     async fn fence(
         &self,
         observed: &ManagementState,
+        restore: &EtcdRestore,
         names: &[String],
     ) -> Result<(), ReconcileError> {
         for machine in names.iter().filter_map(|name| observed.machine(name)) {
             self.actor.delete_machine(machine).await?;
-            let annotations =
-                json!({CLEANUP_HOOK: null, EXCLUDE_DRAINING: "", EXCLUDE_VOLUME_WAIT: ""});
+            let annotations = json!({
+                CLEANUP_HOOK: null,
+                EXCLUDE_DRAINING: "",
+                EXCLUDE_VOLUME_WAIT: "",
+                QUORUM_LOST: restore.spec.is_repair().then_some(""),
+            });
             // With the value 0, core Cluster API would try forever to delete the Node.
             let patch = json!({
                 "metadata": {"uid": machine.uid(), "annotations": annotations},

@@ -3,9 +3,13 @@
 //! A manager that is starting or has lost its database denies VMs that run. Acting on that would
 //! leave them behind, give their addresses to other machines, or create them a second time.
 
-use cluster_api::conditions::{self, types::REMOTE_CONNECTION_PROBE};
+use cluster_api::{
+    conditions::{self, types::REMOTE_CONNECTION_PROBE},
+    labels::QUORUM_LOST,
+};
 use dcs_proto::v1::TaskState;
 use jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
 
 use super::{
     Decision, Fact, Facts, Reading,
@@ -90,8 +94,8 @@ fn has_deleted_it(facts: &Facts<'_>) -> bool {
 /// Returns whether the Node is Ready now. A Machine keeps the last state of its Node while the API
 /// server does not answer.
 ///
-/// Only core's own probe shows that. The availability of the control plane does not, because it
-/// follows from what this provider reports about the VMs.
+/// Only core's own probe shows that, and a confirmed repair of the quorum. The availability of the
+/// control plane does not, because it follows from what this provider reports about the VMs.
 pub(super) fn is_node_ready(facts: &Facts<'_>) -> bool {
     let is_outdated = facts
         .cluster
@@ -99,6 +103,7 @@ pub(super) fn is_node_ready(facts: &Facts<'_>) -> bool {
     !is_outdated
         && facts
             .owner
+            .filter(|owner| !owner.annotations().contains_key(QUORUM_LOST))
             .is_some_and(|owner| conditions::is_true(owner.conditions(), "NodeReady"))
 }
 

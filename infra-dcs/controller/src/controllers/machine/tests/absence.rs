@@ -60,6 +60,13 @@ fn cluster_lacks(type_: &str) -> Fixture {
     })
 }
 
+fn in_repair() -> Fixture {
+    with_ready_node(missing()).but(|fixture| {
+        let annotations = fixture.owner.as_mut().unwrap().annotations_mut();
+        annotations.insert(labels::QUORUM_LOST.into(), String::new());
+    })
+}
+
 fn just_moved() -> Fixture {
     missing().but(|fixture| {
         fixture.machine.metadata.uid = Some("moved".into());
@@ -98,6 +105,7 @@ fn doubts_a_site_that_finds_nothing_or_denies_a_ready_node(#[case] fixture: Fixt
     with_ready_node(finding_nothing(missing())).task(Work::Delete, Done)
 )]
 #[case::node_is_not_observed(cluster_lacks("RemoteConnectionProbe"))]
+#[case::node_without_quorum(in_repair())]
 fn believes_a_loss_that_nothing_contradicts_or_a_person_confirms(#[case] fixture: Fixture) {
     assert_eq!(fixture.first_condition().1, "VMNotFound");
     assert_eq!(fixture.deleting().plan().step, Step::DeleteMedia);
