@@ -895,7 +895,9 @@ KubeadmControlPlane:
       waits: user
       minutes: 1
       cause: The API server of the workload cluster does not answer.
-      cure: Check the control plane VMs, the load balancer, and the route to the control plane endpoint.
+      cure: >-
+        Check the control plane VMs, the load balancer, and the route to the control plane endpoint. If the VMs run and
+        have a virtual address, follow the runbook "Lost virtual address".
   ControlPlaneComponentsHealthy: *control-plane-health
   Deleting:
     InUse:
@@ -949,6 +951,9 @@ KubeadmControlPlane:
       <<: *rollout
       messages:
         no successor could start: *no-successor
+        runs the only working keepalived:
+          waits: others
+          cause: A control plane Machine is kept until keepalived runs on another one.
         clusterConfiguration.etcd.local:
           waits: user
           cause: etcd must be upgraded before Kubernetes.
@@ -1055,6 +1060,19 @@ Machine:
   ControllerManagerPodHealthy: *pod
   SchedulerPodHealthy: *pod
   EtcdPodHealthy: *pod
+  KeepalivedPodHealthy:
+    Running: The Pod runs.
+    Provisioning: &keepalived
+      waits: user
+      minutes: 2
+      cause: keepalived does not run on a control plane machine, which therefore cannot take over the virtual address.
+      cure: >-
+        Describe the Pod keepalived-NODE in the namespace kube-system, and read its log. If its image is missing, push
+        the image to the registry. Otherwise delete the Machine to replace it, one at a time.
+    DoesNotExist: *keepalived
+    Failed: *keepalived
+    Deleting: {waits: others, cause: The Machine is being deleted.}
+    InspectionFailed: {waits: others, cause: The workload cluster or the Node cannot be read.}
   EtcdMemberHealthy:
     Healthy: The etcd member is healthy.
     NotHealthy:

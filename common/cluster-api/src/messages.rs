@@ -32,3 +32,5 @@ pub const NO_SUCCESSOR: &str = "no successor could start";
 pub const ETCD_UNREACHABLE: &str = "Failed to get etcd members";
 /// `EtcdClusterHealthy`: a deletion waits for a Machine that may still add a member.
 pub const JOIN_BEFORE_DELETION: &str = "to join before a Machine is deleted";
+/// `RollingOut` and `ScalingDown`: a Machine is kept because it alone serves the virtual address.
+pub const LAST_KEEPALIVED: &str = "runs the only working keepalived";

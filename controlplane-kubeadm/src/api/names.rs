@@ -85,6 +85,9 @@ pub mod machine {
     pub const SCHEDULER: &str = "SchedulerPodHealthy";
     /// Health of etcd's static pod.
     pub const ETCD_POD: &str = "EtcdPodHealthy";
+    /// Health of the static pod that serves a virtual address. Only present while a Machine of the
+    /// control plane is known to have such a pod.
+    pub const KEEPALIVED: &str = "KeepalivedPodHealthy";
     /// Health of the etcd member.
     pub const ETCD_MEMBER: &str = "EtcdMemberHealthy";
     /// The Node has the label and taint that kubeadm sets on control plane Nodes.
@@ -99,12 +102,13 @@ pub mod machine {
     pub const INFRASTRUCTURE: &str = "InfrastructureReady";
 
     /// Conditions that only this provider writes.
-    pub const OWNED: [&str; 7] = [
+    pub const OWNED: [&str; 8] = [
         API_SERVER,
         CONTROLLER_MANAGER,
         SCHEDULER,
         ETCD_POD,
         ETCD_MEMBER,
+        KEEPALIVED,
         NODE,
         UP_TO_DATE,
     ];

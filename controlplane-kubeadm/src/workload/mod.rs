@@ -40,8 +40,9 @@ pub const KUBE_SYSTEM: &str = "kube-system";
 const CONTENT_RETRY: Duration = Duration::from_secs(60);
 /// Label and taint key of control plane Nodes.
 pub const NODE_ROLE: &str = "node-role.kubernetes.io/control-plane";
-/// Label selector of the control plane's static pods.
-const CONTROL_PLANE_PODS: &str = "tier=control-plane";
+/// Label selector of the control plane's static pods. That of keepalived has no label `tier`.
+const CONTROL_PLANE_PODS: &str =
+    "component in (etcd,kube-apiserver,kube-controller-manager,kube-scheduler,keepalived)";
 
 /// Identifies a Machine in its workload cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -227,6 +227,7 @@ fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
         messages::ETCD_UNREACHABLE,
         messages::HAS_SERVED,
         messages::JOIN_BEFORE_DELETION,
+        messages::LAST_KEEPALIVED,
         messages::LEARNER_TO_VOTER,
         messages::LOCAL_ETCD,
         messages::NODE_HAS_KUBELET,

@@ -175,8 +175,13 @@ impl Actor {
             .conditions()
             .iter()
             .filter(|condition| !is_owned(condition)));
+        // An apply does not remove a condition that a merge has written.
+        let are_kept = machine
+            .conditions()
+            .iter()
+            .all(|shown| desired.iter().any(|kept| kept.type_ == shown.type_));
         let write = async {
-            if are_unchanged {
+            if are_unchanged && are_kept {
                 // Each condition is a separate entry with its own manager, so concurrent writes by
                 // core Cluster API do not conflict.
                 return self.writer.apply_conditions(machine, &owned).await;

@@ -1,7 +1,7 @@
 //! Preflight checks: a Machine is added or removed only while the others are healthy, because a
 //! change on top of a failure can cost etcd its quorum.
 
-use cluster_api::messages::{HAS_SERVED, NOT_A_NODE};
+use cluster_api::messages::{HAS_SERVED, LAST_KEEPALIVED, NOT_A_NODE};
 
 use super::{
     super::{
@@ -35,6 +35,8 @@ pub struct PreflightCheckResults {
     pub etcd_unhealthy: bool,
     /// Names of Machines that should have become Nodes by now.
     pub failed_to_join: Vec<String>,
+    /// Name of the Machine to remove, if no other one could serve the virtual address.
+    pub last_keepalived: Option<Box<str>>,
     /// Why etcd cannot be upgraded together with Kubernetes.
     pub etcd_upgrade_refusal: Option<String>,
     /// Why no new Machine could start.
@@ -112,6 +114,12 @@ impl PreflightCheckResults {
                  recreate it"
             )
         }));
+        lines.extend(self.last_keepalived.iter().map(|name| {
+            format!(
+                "* Machine {name} {LAST_KEEPALIVED}: repair that of another Machine; delete \
+                 {name} only if something else serves the virtual address"
+            )
+        }));
         lines.extend(
             self.etcd_upgrade_refusal
                 .iter()
@@ -143,7 +151,16 @@ pub fn scale_up(facts: &Facts) -> PreflightCheckResults {
 
 /// Checks whether this Machine may be removed.
 pub fn scale_down(facts: &Facts, leaving: &MachineFact) -> PreflightCheckResults {
-    let blocked = check(facts, false, Some(&leaving.name));
+    let mut blocked = check(facts, false, Some(&leaving.name));
+    // Otherwise a rollout to machines that cannot pull keepalived would end without the address.
+    // A failed pod blocks nothing else, because a rollout is also its cure.
+    let serving = facts
+        .machines
+        .iter()
+        .filter(|other| other.is_true(machine::KEEPALIVED));
+    if !blocked.is_blocked() && serving.map(|other| &other.name).eq([&leaving.name]) {
+        blocked.last_keepalived = Some(leaving.name.as_str().into());
+    }
     // A Machine that never became a Node runs no component. Its removal must not wait for another
     // Machine like it. Nor must that of an outdated Machine whose components have failed, as long
     // as etcd keeps its quorum.

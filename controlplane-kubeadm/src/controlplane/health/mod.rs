@@ -21,6 +21,15 @@ use crate::{
 pub use etcd::members_match;
 pub use pods::has_ready_etcd_pod;
 
+/// Conditions of the static pods that a Machine can have.
+const PODS: [&str; 5] = [
+    machine::API_SERVER,
+    machine::CONTROLLER_MANAGER,
+    machine::SCHEDULER,
+    machine::ETCD_POD,
+    machine::KEEPALIVED,
+];
+
 /// A control plane Machine as input of the health checks.
 #[derive(Clone, Debug)]
 pub struct CheckedMachine {
@@ -47,6 +56,17 @@ pub struct HealthConditions {
     pub control_plane: Vec<ConditionUpdate>,
 }
 
+impl HealthConditions {
+    /// Returns the types of the conditions that a Machine must lose.
+    pub fn obsolete(&self, name: &str) -> &'static [&'static str] {
+        let is_of_keepalived = |update: &ConditionUpdate| update.type_ == machine::KEEPALIVED;
+        match self.machines.get(name) {
+            Some(updates) if !updates.iter().any(is_of_keepalived) => &[machine::KEEPALIVED],
+            _ => &[],
+        }
+    }
+}
+
 /// Why the workload cluster could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InspectionFailure {
@@ -64,27 +84,13 @@ pub fn evaluate(checked: &[CheckedMachine], workload: &WorkloadState) -> HealthC
         machines: pods.updates,
         control_plane: Vec::new(),
     };
-    let component_types: &[&str] = if managed {
-        &[
-            machine::API_SERVER,
-            machine::CONTROLLER_MANAGER,
-            machine::SCHEDULER,
-            machine::ETCD_POD,
-        ]
-    } else {
-        &[
-            machine::API_SERVER,
-            machine::CONTROLLER_MANAGER,
-            machine::SCHEDULER,
-        ]
-    };
     let components = match &workload.nodes {
         Err(error) => nodes_unreadable(condition::COMPONENTS, error),
         Ok(_) => aggregate_health(
             condition::COMPONENTS,
             checked,
             &health.machines,
-            component_types,
+            &PODS,
             &pods.errors,
         ),
     };

@@ -54,7 +54,11 @@ impl Component {
     }
 }
 
-fn components(managed_etcd: bool) -> Vec<Component> {
+fn components(
+    machines: &[CheckedMachine],
+    workload: &WorkloadState,
+    managed_etcd: bool,
+) -> Vec<Component> {
     let mut components = vec![
         Component {
             name: "kube-apiserver",
@@ -75,6 +79,17 @@ fn components(managed_etcd: bool) -> Vec<Component> {
             type_: machine::ETCD_POD,
         });
     }
+    // No field of the spec asks for this pod, so one Machine that has it shows that all need it.
+    let has_keepalived = workload.pods.as_ref().is_ok_and(|pods| {
+        let mut nodes = machines.iter().filter_map(|machine| machine.node.as_ref());
+        nodes.any(|node| pods.contains_key(&format!("keepalived-{node}")))
+    });
+    if has_keepalived {
+        components.push(Component {
+            name: "keepalived",
+            type_: machine::KEEPALIVED,
+        });
+    }
     components
 }
 
@@ -83,7 +98,7 @@ pub(super) fn evaluate(
     workload: &WorkloadState,
     managed_etcd: bool,
 ) -> PodHealth {
-    let components = components(managed_etcd);
+    let components = components(machines, workload, managed_etcd);
     let all = |status: Status, reason: &str, message: &str| -> Vec<ConditionUpdate> {
         let types = std::iter::once(machine::NODE)
             .chain(components.iter().map(|component| component.type_));

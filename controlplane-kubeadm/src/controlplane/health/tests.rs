@@ -295,3 +295,24 @@ fn requires_a_ready_etcd_pod_on_a_reporting_node() {
         .conditions = Some(conditions);
     assert!(!has_ready_etcd_pod(&workload, "n2") && !has_ready_etcd_pod(&workload, "n3"));
 }
+
+#[test]
+fn expects_keepalived_on_all_machines_if_one_has_it() {
+    let names = ["a", "b", "c"];
+    let machines = names.map(|name| checked_machine(name, Some(name)));
+    let mut state = workload(&names);
+    assert_eq!(
+        evaluate(&machines, &state).obsolete("a"),
+        [machine::KEEPALIVED]
+    );
+
+    let pods = state.pods.as_mut().unwrap();
+    pods.insert("keepalived-a".to_owned(), pod(true));
+    pods.insert("keepalived-b".to_owned(), pod(false));
+    let health = evaluate(&machines, &state);
+    let states = names.map(|name| machine_condition(&health, name, machine::KEEPALIVED).status);
+    assert_eq!(states, [Status::True, Status::False, Status::False]);
+    assert!(health.obsolete("c").is_empty());
+    let summary = control_plane_condition(&health, condition::COMPONENTS);
+    assert!(summary.message.contains("keepalived-c does not exist"));
+}

@@ -96,7 +96,7 @@ pub fn condition_change(
     let mut details = Vec::new();
     if machine.is_deleting() {
         details.extend(machine::HEALTH);
-        details.push(machine::NODE);
+        details.extend([machine::NODE, machine::KEEPALIVED]);
     }
     has_changed.then(|| Change::of(states(shown, &details) != states(desired, &details)))
 }

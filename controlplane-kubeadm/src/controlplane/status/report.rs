@@ -137,8 +137,14 @@ impl ReconcileReport {
                     .unwrap_or_default(),
             );
             let generation = machine.metadata.generation;
-            fact.conditions =
-                merge_conditions(machine.conditions(), updates, &[], generation, observed.now);
+            let obsolete = inspection.health.obsolete(&fact.name);
+            fact.conditions = merge_conditions(
+                machine.conditions(),
+                updates,
+                obsolete,
+                generation,
+                observed.now,
+            );
         }
         self.health.clone_from(&inspection.health.control_plane);
         self.initialized = inspection.initialized;

@@ -103,7 +103,7 @@ impl Workload {
             self.objects.create(
                 PODS,
                 json!({
-                    "metadata": {"name": pod, "labels": {"tier": "control-plane"}},
+                    "metadata": {"name": pod, "labels": {"component": component}},
                     "spec": {"nodeName": name, "containers": containers},
                 }),
             );

@@ -568,3 +568,20 @@ fn scales_down_after_a_move_when_the_revisions_of_credentials_are_known() {
     facts.now = now() + 11.minutes();
     assert!(matches!(next(&facts).next, Ok(Step::Delete { .. })));
 }
+
+#[rstest]
+#[case::the_last_one([true, false, false], true)]
+#[case::another_one_works([true, false, true], false)]
+#[case::a_failed_one([false, false, true], false)]
+fn keeps_the_machine_that_alone_serves_the_virtual_address(
+    #[case] runs: [bool; 3],
+    #[case] is_kept: bool,
+) {
+    let mut facts = settled(3);
+    for (fact, runs) in facts.machines.iter_mut().zip(runs) {
+        set(fact, machine::KEEPALIVED, runs, "Any");
+    }
+    let checked = preflight::scale_down(&facts, &facts.machines[0]);
+    assert_eq!(checked.is_blocked(), is_kept);
+    assert!(!preflight::scale_up(&facts).is_blocked());
+}
