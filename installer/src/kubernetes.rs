@@ -5,10 +5,13 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, core::DynamicObject};
-use kubectl_basalt::access::read::{self, Connection, Kind};
+use kubectl_basalt::access::{
+    outage,
+    read::{self, Connection, Kind},
+};
 use local_cluster::{
     clusterctl,
     process::{self, Process},
@@ -37,13 +40,13 @@ impl<'a> Kubernetes<'a> {
             ..Connection::default()
         };
         let client = read::connect(&connection, SILENCE).await?.client;
-        client.apiserver_version().await.with_context(|| {
-            format!(
-                "cannot use {}; check that the cluster runs, and replace that file \
-                if its credentials have changed",
+        if let Err(error) = client.apiserver_version().await {
+            let error = outage::explain(error.into(), &connection).await;
+            return Err(error.context(format!(
+                "cannot use {}, which you must replace if its credentials have changed",
                 kubeconfig.display()
-            )
-        })?;
+            )));
+        }
         Ok(Self {
             installation,
             kubeconfig,

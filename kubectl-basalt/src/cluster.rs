@@ -8,6 +8,8 @@ use crate::object::{Objects, condition, deleted, is_true, kind, number, text};
 const CLUSTER_NAME: &str = "cluster.x-k8s.io/cluster-name";
 const DEPLOYMENT_NAME: &str = "cluster.x-k8s.io/deployment-name";
 const CONTROL_PLANE: &str = "cluster.x-k8s.io/control-plane";
+/// Annotation with what the provider has done for a `DCSMachine`, and has found at the site.
+pub const MACHINE_RECORD: &str = "infrastructure.cluster.x-k8s.io/dcs-record";
 
 /// A Cluster with its objects.
 #[derive(Debug)]

@@ -90,6 +90,7 @@ async fn read(target: &Target, options: &Options, registry: &Registry) -> Result
     let requested = options.target(&target.namespace)?;
     let namespace = options.scope.namespace(&target.namespace);
     let listed = read::to_explain(&target.client, namespace).await?;
+    let stopped_providers = read::stopped_providers(&target.client).await;
     let objects = Objects::new(listed.objects);
     let errors: Vec<_> = listed.errors.iter().map(ToString::to_string).collect();
     Ok(Reading {
@@ -100,7 +101,11 @@ async fn read(target: &Target, options: &Options, registry: &Registry) -> Result
             requested.as_ref(),
             registry,
             Timestamp::now(),
-        ),
+        )
+        .map(|report| Report {
+            stopped_providers,
+            ..report
+        }),
         objects,
     })
 }
@@ -123,7 +128,7 @@ fn print(
     })?;
     match options.scope.output {
         Output::Json => println!("{}", serde_json::to_string_pretty(report)?),
-        Output::Text if report.clusters.is_empty() && report.unreadable.is_empty() => {
+        Output::Text if report.clusters.is_empty() && report.exit_code() == 0 => {
             println!(
                 "There are no Clusters in {}.",
                 options

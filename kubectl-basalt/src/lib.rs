@@ -23,6 +23,7 @@ pub mod object;
 pub mod orphans;
 pub mod outdated;
 pub mod plan;
+pub mod providers;
 pub mod recovery;
 pub mod registry;
 pub mod report;

@@ -25,7 +25,7 @@ use clap::Parser;
 use jiff::Timestamp;
 use kubectl_basalt::{
     access::{
-        adapter,
+        adapter, outage,
         read::{self, Target},
         sites,
     },
@@ -46,6 +46,7 @@ async fn main() -> ExitCode {
     match run(&arguments).await {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
+            let error = outage::explain(error, &arguments.connection).await;
             eprintln!("error: {error:#}");
             ExitCode::from(UNREADABLE)
         }
@@ -65,7 +66,11 @@ async fn run(arguments: &Arguments) -> Result<u8> {
         | Command::Doctor(Doctor { sites: true, .. }) => adapter::TIMEOUT,
         _ => read::TIMEOUT,
     };
-    let connect = || read::connect(&arguments.connection, silence);
+    let connect = async || -> Result<Target> {
+        let target = read::connect(&arguments.connection, silence).await?;
+        outage::probe(&target.client).await?;
+        Ok(target)
+    };
     match &arguments.command {
         Command::Describe(options) => {
             explain::once(&connect().await?, options, text::describe).await
@@ -78,7 +83,13 @@ async fn run(arguments: &Arguments) -> Result<u8> {
             options,
             watch: true,
         } => explain::watch(&connect().await?, options).await,
-        Command::New(options) => new_file::run(connect().await, options).await,
+        Command::New(options) => {
+            let target = match connect().await {
+                Ok(target) => Ok(target),
+                Err(error) => Err(outage::explain(error, &arguments.connection).await),
+            };
+            new_file::run(target, options).await
+        }
         Command::Plan(options) => {
             preview::run(
                 connect().await?,

@@ -9,6 +9,7 @@ use crate::{
     cluster::{ClusterView, Group},
     object::{ObjectReference, Objects, kind},
     outdated::{self, Outdated},
+    providers::StoppedProvider,
     registry::Registry,
     tree::Tree,
 };
@@ -20,6 +21,9 @@ pub struct Report {
     pub clusters: Vec<ClusterReport>,
     /// Objects that could not be read, and why. The result is incomplete if there are any.
     pub unreadable: Vec<String>,
+    /// Providers that do not run. If there are any, the states of the clusters may be old.
+    #[serde(rename = "stoppedProviders", skip_serializing_if = "Vec::is_empty")]
+    pub stopped_providers: Vec<StoppedProvider>,
 }
 
 /// Result for a cluster.
@@ -79,17 +83,19 @@ impl Report {
         (target.is_none() || !clusters.is_empty()).then_some(Self {
             clusters,
             unreadable,
+            stopped_providers: Vec::new(),
         })
     }
 
-    /// Returns the exit code: 0 if all clusters are done or moving, 1 if one is blocked, 2 if
-    /// something could not be read.
+    /// Returns the exit code: 0 if all clusters are done or moving, 1 if one is blocked or a
+    /// provider does not run, 2 if something could not be read.
     pub fn exit_code(&self) -> u8 {
         let is_blocked = self
             .clusters
             .iter()
             .any(|cluster| cluster.explanation.state == State::Blocked);
-        match (is_blocked, self.unreadable.is_empty()) {
+        let needs_help = is_blocked || !self.stopped_providers.is_empty();
+        match (needs_help, self.unreadable.is_empty()) {
             (true, _) => 1,
             (false, true) => 0,
             (false, false) => 2,

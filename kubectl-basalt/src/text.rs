@@ -9,6 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{
     cause::{Finding, State},
+    providers::{Reason, StoppedProvider},
     registry::Actor,
     report::{ClusterReport, Report},
     tree::{GroupSummary, MachineSummary, Tree},
@@ -24,8 +25,17 @@ const LISTED: usize = 5;
 /// Returns the causes and steps of each cluster.
 pub fn why(report: &Report, now: Timestamp) -> Result<String, fmt::Error> {
     let mut text = String::new();
+    write_stopped_providers(&mut text, report)?;
     for cluster in &report.clusters {
-        write_why(&mut text, cluster, now)?;
+        if cluster.explanation.state == State::Done && !report.stopped_providers.is_empty() {
+            writeln!(
+                text,
+                "UNKNOWN  {}/{}: its last conditions show no problem.",
+                cluster.namespace, cluster.name
+            )?;
+        } else {
+            write_why(&mut text, cluster, now)?;
+        }
         for outdated in &cluster.outdated {
             writeln!(
                 text,
@@ -43,6 +53,7 @@ pub fn why(report: &Report, now: Timestamp) -> Result<String, fmt::Error> {
 /// Returns the tree of each cluster, and its first cause.
 pub fn describe(report: &Report, now: Timestamp) -> Result<String, fmt::Error> {
     let mut text = String::new();
+    write_stopped_providers(&mut text, report)?;
     for cluster in &report.clusters {
         write_tree(&mut text, cluster)?;
         let explanation = &cluster.explanation;
@@ -73,6 +84,48 @@ pub fn describe(report: &Report, now: Timestamp) -> Result<String, fmt::Error> {
     }
     write_unreadable(&mut text, report)?;
     Ok(text)
+}
+
+fn write_stopped_providers(text: &mut String, report: &Report) -> fmt::Result {
+    for StoppedProvider {
+        name,
+        deployment,
+        reason,
+        nodes,
+    } in &report.stopped_providers
+    {
+        let namespace = &deployment.namespace;
+        writeln!(text, "NOT RUNNING  {name}: {deployment} {reason}.")?;
+        if *reason == Reason::ScaledToZero {
+            writeln!(
+                text,
+                "  Start      kubectl scale {deployment} --replicas 1 --namespace {namespace}"
+            )?;
+            continue;
+        }
+        if !nodes.is_empty() {
+            writeln!(
+                text,
+                "  Check      that the VM of its Node runs: {}",
+                nodes.join(", ")
+            )?;
+        }
+        writeln!(
+            text,
+            "  Read       kubectl describe pods --namespace {namespace}"
+        )?;
+        writeln!(
+            text,
+            "             kubectl logs {deployment} --namespace {namespace}"
+        )?;
+    }
+    if !report.stopped_providers.is_empty() {
+        writeln!(
+            text,
+            "Conditions may be old, so solve this before you follow any other advice.\n"
+        )?;
+    }
+    Ok(())
 }
 
 fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt::Result {

@@ -1,10 +1,12 @@
-//! Waits for a management cluster whose API server or webhooks restart.
+//! Waits for a management cluster whose API server or webhooks restart, and explains one that does
+//! not answer.
 
 use std::time::Duration;
 
+use hyper_util::client::legacy;
 use tokio::time::{Instant, sleep};
 
-use super::terminal::Lines;
+use super::{read::Connection, terminal::Lines};
 
 /// Time for which requests may fail. A cluster that manages itself replaces its own API servers.
 pub const OUTAGE: Duration = Duration::from_secs(120);
@@ -31,6 +33,51 @@ fn is_outage(error: &kube::Error) -> bool {
         // A webhook that does not answer is an internal error.
         kube::Error::Api(status) => status.code >= 500,
         kube::Error::Service(_) | kube::Error::HyperError(_) => true,
+        _ => false,
+    }
+}
+
+/// Fails if the cluster does not answer. A command that can do without some objects would otherwise
+/// report that once for each kind.
+pub async fn probe(client: &kube::Client) -> kube::Result<()> {
+    match client.apiserver_version().await {
+        Err(error) if is_unanswered(&error) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Adds the address, the likely causes and the runbook to the error of a request that the
+/// management cluster has not answered. Other errors are returned as they are.
+pub async fn explain(error: anyhow::Error, connection: &Connection) -> anyhow::Error {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref());
+    if !causes.any(is_unanswered) {
+        return error;
+    }
+    let Ok(config) = connection.config().await else {
+        return error;
+    };
+    // The whole URL could have a password.
+    let host = config.cluster_url.host().unwrap_or_default();
+    let port = config.cluster_url.port_u16().unwrap_or(443);
+    anyhow::anyhow!(
+        "the management cluster at {host}:{port} does not answer: {}\n\
+         Likely causes:\n\
+         - The kubeconfig is outdated, or selects another cluster.\n\
+         - This computer lacks a route or a proxy to that address.\n\
+         - Half of the control plane VMs or more do not run, as after a power cut.\n\
+         - The VMs run, but neither keepalived nor a load balancer serves the address.\n\
+         Follow the runbook \"Management cluster that does not answer\".",
+        error.root_cause()
+    )
+}
+
+fn is_unanswered(error: &kube::Error) -> bool {
+    match error {
+        // These come from a gateway, or from an API server without etcd.
+        kube::Error::Api(status) => (502..=504).contains(&status.code),
+        // Other errors of the service come from the program that provides the credentials.
+        kube::Error::Service(cause) => cause.is::<legacy::Error>(),
+        kube::Error::HyperError(_) => true,
         _ => false,
     }
 }

@@ -2,14 +2,17 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::object::{ListError, ObjectReference};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Namespace, Secret};
+use k8s_openapi::api::{
+    apps::v1::Deployment,
+    coordination::v1::Lease,
+    core::v1::{Namespace, Pod, Secret},
+};
 use kube::{
-    Api, Client,
+    Api, Client, Config,
     client::Body,
     core::{
         ApiResource, DynamicObject, GroupVersionKind, Request, TypeMeta,
@@ -18,6 +21,10 @@ use kube::{
 };
 
 use super::client;
+use crate::{
+    object::{ListError, ObjectReference, Objects},
+    providers::{self, StoppedProvider},
+};
 
 /// Timeout for a call.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -144,6 +151,13 @@ pub struct Connection {
     pub context: Option<String>,
 }
 
+impl Connection {
+    /// Reads the kubeconfig.
+    pub(super) async fn config(&self) -> Result<Config> {
+        Ok(proxy::kubeconfig::load(self.kubeconfig.as_deref(), self.context.as_deref()).await?)
+    }
+}
+
 /// A client, and the namespace to read.
 pub struct Target {
     /// Client of the management cluster.
@@ -154,11 +168,7 @@ pub struct Target {
 
 /// Creates a client as kubectl does. `silence` is the maximum time without data.
 pub async fn connect(connection: &Connection, silence: Duration) -> Result<Target> {
-    let mut config = proxy::kubeconfig::load(
-        connection.kubeconfig.as_deref(),
-        connection.context.as_deref(),
-    )
-    .await?;
+    let mut config = connection.config().await?;
     config.connect_timeout = Some(TIMEOUT);
     config.read_timeout = Some(silence);
     // Otherwise the time that a connection was idle counts for its next request.
@@ -278,6 +288,24 @@ pub async fn installation(client: &Client) -> Listed {
         )
     });
     collect(join_all(lists).await)
+}
+
+/// Returns the providers that do not run. What the user may not read shows nothing.
+pub async fn stopped_providers(client: &Client) -> Vec<StoppedProvider> {
+    let labelled = || ListParams::default().labels(providers::SELECTOR);
+    let of_managers = ListParams::default().fields("metadata.namespace!=kube-node-lease");
+    let lists = [
+        list(
+            client,
+            None,
+            ApiResource::erase::<Deployment>(&()),
+            labelled(),
+        ),
+        list(client, None, ApiResource::erase::<Pod>(&()), labelled()),
+        list(client, None, ApiResource::erase::<Lease>(&()), of_managers),
+    ];
+    let (lists, time) = tokio::join!(join_all(lists), server_time(client));
+    providers::stopped(&Objects::new(collect(lists).objects), time)
 }
 
 /// Returns the time of the API server, with a precision of one second.

@@ -5,6 +5,7 @@ use kube::{ResourceExt, core::DynamicObject};
 
 use super::{Explainer, Finding, Rank, State};
 use crate::{
+    cluster::MACHINE_RECORD,
     object::{Condition, condition, conditions, created, deleted, kind},
     registry::{Actor, Meaning},
 };
@@ -60,6 +61,7 @@ const ORDER: &[Order] = &[
             "APIServerPodHealthy",
             "ControllerManagerPodHealthy",
             "SchedulerPodHealthy",
+            "KeepalivedPodHealthy",
             "Updating",
             "UpToDate",
         ],
@@ -112,9 +114,6 @@ pub(super) const IN_PROGRESS: &[&str] = &[
     "ScalingDown",
     "Remediating",
 ];
-
-/// Annotation with what the provider has done for a `DCSMachine`, and has found at the site.
-pub(super) const MACHINE_RECORD: &str = "infrastructure.cluster.x-k8s.io/dcs-record";
 
 /// Reason of a call that the site refuses until a person acts.
 pub(super) const SITE_REFUSED: &str = "SiteRefused";

@@ -5,10 +5,10 @@ use kube::ResourceExt;
 
 use super::{
     Explainer, Finding, Rank, State,
-    conditions::{IN_PROGRESS, MACHINE_RECORD, recorded_time},
+    conditions::{IN_PROGRESS, recorded_time},
 };
 use crate::{
-    cluster::{ClusterView, Group, MachineView},
+    cluster::{ClusterView, Group, MACHINE_RECORD, MachineView},
     object::{ObjectReference, condition, deleted, is_true},
     registry::Actor,
 };

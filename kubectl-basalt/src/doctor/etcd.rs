@@ -10,6 +10,7 @@ use super::{
     versions::{Release, Series, image_tag, release},
 };
 use crate::{
+    class,
     cluster::ClusterView,
     object::{ObjectReference, Objects, deleted, kind, text},
 };
@@ -135,10 +136,14 @@ pub(super) fn version(view: &ClusterView<'_>, members: Option<&Members>) -> Opti
         recommended,
     } = limit(tag)?;
     let Series { major, minor } = first_safe.series;
+    let cure = if class::name_of(view.object) == class::NAME {
+        "the class cannot set its tag, so look for a patch release of Kubernetes that installs"
+    } else {
+        "set clusterConfiguration.etcd.local.imageTag to"
+    };
     let message = format!(
         "{subject} cannot be upgraded safely to {major}.{}, which Kubernetes {kubernetes} and \
-         later install; set clusterConfiguration.etcd.local.imageTag to release {recommended} or \
-         a later {major}.{minor} release before",
+         later install; {cure} release {recommended} or a later {major}.{minor} release before",
         minor + 1
     );
     Some(Finding::new(Level::Warning, message))

@@ -11,15 +11,13 @@ use super::{Finding, Found, Level, listed, name, skip};
 use crate::{
     cluster::last_change,
     object::{Objects, items, kind, number, text},
+    providers::{LEASE_LIMIT, PROVIDER, lease_of},
 };
 
-pub(super) const PROVIDER: &str = "cluster.x-k8s.io/provider";
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 /// Remaining time from which the authority of webhooks is reported. cert-manager renews
 /// certificates a month before their end.
 const AUTHORITY_EXPIRY: SignedDuration = SignedDuration::from_hours(14 * 24);
-/// Time without a renewal after which a Lease is reported. Leaders renew it every few seconds.
-const LEASE_LIMIT: SignedDuration = SignedDuration::from_secs(60);
 /// Tolerated difference between two clocks.
 const CLOCK_LIMIT: SignedDuration = SignedDuration::from_secs(10);
 
@@ -99,17 +97,7 @@ pub(super) fn leases(objects: &Objects, now: Timestamp) -> Found {
     let mut found = Found::new();
     let mut without = Vec::new();
     for deployment in deployments(objects) {
-        let prefix = format!("{}-", deployment.name_any());
-        let is_of_deployment = |lease: &&DynamicObject| {
-            lease.namespace() == deployment.namespace()
-                && text(lease, "/spec/holderIdentity").starts_with(&prefix)
-        };
-        // Without leader election, there is none.
-        let Some(lease) = objects
-            .of_kind("Lease")
-            .filter(is_of_deployment)
-            .max_by_key(|lease| last_change(lease))
-        else {
+        let Some(lease) = lease_of(objects, deployment) else {
             without.push(name(deployment));
             continue;
         };

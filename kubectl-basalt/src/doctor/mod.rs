@@ -3,6 +3,7 @@
 mod clusters;
 pub mod etcd;
 mod installation;
+mod keepalived;
 mod pools;
 mod silence;
 pub mod sites;
@@ -361,6 +362,9 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
         each("placement", &clusters::placement)
             .needs(&["clusters", "dcsclusters", CONTROL_PLANES])
             .otherwise("control plane VMs are kept on different hosts"),
+        each("keepalived", &keepalived::stopped)
+            .needs(&["clusters", "machines"])
+            .otherwise("no machine reports a keepalived that does not run"),
         each("startup-timeout", &clusters::startup_timeout)
             .needs(&["clusters", "machines", "dcsmachines", "machinehealthchecks"])
             .otherwise("health checks wait long enough for new machines"),
@@ -395,7 +399,7 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
 }
 
 /// Checks for changes that have not reached a cluster, although no condition reports that.
-fn check_changes(objects: &Objects) -> [Outcome<'_>; 2] {
+fn check_changes(objects: &Objects) -> [Outcome<'_>; 3] {
     let views: Vec<_> = objects
         .of_kind("Cluster")
         .map(|cluster| ClusterView::new(objects, cluster))
@@ -416,6 +420,9 @@ fn check_changes(objects: &Objects) -> [Outcome<'_>; 2] {
         check_each("add-ons", &views, &|view| clusters::add_ons(objects, view))
             .needs(&["clusters", "clusterresourcesets"])
             .otherwise("one ClusterResourceSet manages each selected add-on"),
+        check_each("power-cut", &views, &keepalived::fragile)
+            .needs(&["clusters", "dcsclusters", "machines", "dcsmachines"])
+            .otherwise("no machine has a keepalived that fails after a power cut"),
     ]
 }
 

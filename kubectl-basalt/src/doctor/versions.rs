@@ -5,12 +5,11 @@ use std::fmt;
 use kube::{ResourceExt, core::DynamicObject};
 use serde_json::Value;
 
-use super::{
-    Finding, Found, Level,
-    installation::{PROVIDER, deployments},
-    name, skip,
+use super::{Finding, Found, Level, installation::deployments, name, skip};
+use crate::{
+    object::{Objects, text},
+    providers::PROVIDER,
 };
-use crate::object::{Objects, text};
 
 /// Name of core Cluster API in the label of providers.
 const CORE: &str = "cluster-api";

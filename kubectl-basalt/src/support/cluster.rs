@@ -64,7 +64,7 @@ pub async fn add_cluster(
         Ok(format!("{statuses:#}")),
     );
     let objects = Objects::new(listed.objects);
-    archive.add(&format!("{folder}/why.txt"), why(&objects));
+    archive.add(&format!("{folder}/why.txt"), why(client, &objects).await);
     hide_registry_logins(archive, client, &objects).await;
     Ok(objects)
 }
@@ -103,10 +103,11 @@ fn status(object: &DynamicObject) -> Value {
     })
 }
 
-fn why(objects: &Objects) -> Result<String> {
+async fn why(client: &Client, objects: &Objects) -> Result<String> {
     let now = Timestamp::now();
-    let report =
+    let mut report =
         Report::new(objects, Vec::new(), None, &Registry::load()?, now).context("no report")?;
+    report.stopped_providers = read::stopped_providers(client).await;
     Ok(format!(
         "{}\n{}",
         text::why(&report, now)?,

@@ -29,7 +29,7 @@ const STALLED_FOR: Duration = Duration::from_secs(300);
 pub enum Verdict {
     /// Read again.
     Continue,
-    /// All clusters are done, or one is blocked.
+    /// All clusters are done, one is blocked, or a provider does not return.
     Final,
     /// The conditions report nothing, but a change has not been carried out.
     Stalled,
@@ -55,18 +55,22 @@ enum Phase {
     /// An add-on cannot be installed, which no condition reports.
     LacksAddOn,
     Blocked,
+    /// A provider does not run. That is normal for a while if the cluster manages itself.
+    LacksProvider,
 }
 
 impl Sample {
     /// Summarizes a report of these objects.
     pub fn new(objects: &Objects, report: &Report, now: Timestamp) -> Self {
-        Self(
-            report
-                .clusters
-                .iter()
-                .filter_map(|cluster| Progress::new(objects, cluster, now))
-                .collect(),
-        )
+        let progress = |cluster| {
+            let mut progress = Progress::new(objects, cluster, now)?;
+            if let Some(provider) = report.stopped_providers.first() {
+                progress.phase = Phase::LacksProvider;
+                progress.description = format!("{} does not run", provider.name);
+            }
+            Some(progress)
+        };
+        Self(report.clusters.iter().filter_map(progress).collect())
     }
 
     /// Returns whether no cluster has anything left to do.
@@ -93,6 +97,7 @@ impl Sample {
         match (self.phase(), unchanged_for) {
             (Phase::Done, Some(_)) => Verdict::Final,
             (Phase::Blocked, Some(time)) if time >= BLOCKED_FOR => Verdict::Final,
+            (Phase::LacksProvider, Some(time)) if time >= STALLED_FOR => Verdict::Final,
             (Phase::LacksAddOn, Some(time)) if time >= BLOCKED_FOR => Verdict::Stalled,
             (Phase::Pending, Some(time)) if time >= STALLED_FOR => Verdict::Stalled,
             _ => Verdict::Continue,

@@ -6,6 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use crypto::pki::{EncryptionAlgorithm, generate_ca};
 use jiff::{SignedDuration, Timestamp};
 use kubectl_basalt::{
+    cluster::MACHINE_RECORD,
     doctor::{
         Diagnosis, Facts, Level,
         etcd::{Members, clusters_with_members},
@@ -644,4 +645,30 @@ fn reports_findings_of_the_adapter_and_never_calls_an_unread_site_fine() {
     let without_login = found("Problem", "login");
     assert!(without_login.contains(&("sites", Level::Failure)));
     assert!(without_login.contains(&("site-clock", Level::Skipped)));
+}
+
+#[test]
+fn names_machines_whose_keepalived_fails_now_or_after_a_power_cut() {
+    let warnings = |image: Option<&str>, media: Value, runs: &str| {
+        let objects = objects(|all| {
+            all[1]["spec"]["controlPlaneLoadBalancer"] =
+                json!({"type": "internal", "image": image});
+            all[3]["status"]["conditions"] =
+                json!([{"type": "KeepalivedPodHealthy", "status": runs}]);
+            all[4]["metadata"]["annotations"][MACHINE_RECORD] =
+                json!({"media": media}).to_string().into();
+        });
+        let checks = Diagnosis::new(&objects, &Facts::default()).checks;
+        let warned = checks.iter().filter(|check| check.level == Level::Warning);
+        warned.map(|check| check.id).collect::<Vec<_>>()
+    };
+    let old = json!({"load_balancer_image": "default"});
+    let new = json!({"load_balancer_image": "default", "keepalived_restarts": true});
+    assert_eq!(warnings(None, old, "True"), ["power-cut"]);
+    assert_eq!(warnings(Some("own"), json!({}), "True"), ["power-cut"]);
+    assert_eq!(warnings(None, new, "False"), ["keepalived"]);
+    assert!(
+        warnings(None, json!({}), "True").is_empty(),
+        "a pod of the user"
+    );
 }

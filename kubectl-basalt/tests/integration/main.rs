@@ -8,6 +8,7 @@
 
 mod doctor;
 mod new;
+mod outages;
 mod plan;
 mod registry;
 mod sites;
