@@ -28,7 +28,8 @@ use crate::{
 
 /// Name of the file with the ClusterClass, in the directory of releases.
 pub const CLASS_FILE: &str = "basalt-v1.yaml";
-const CLASS: &str = include_str!("../../infra-dcs/templates/basalt-v1.yaml");
+/// The content of that file.
+pub const CLASS: &str = include_str!("../../infra-dcs/templates/basalt-v1.yaml");
 
 /// A provider of Cluster API, whose release is rendered from its source.
 struct UpstreamProvider {

@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
-use xtask::{paths, repository::CLASS_FILE};
+use xtask::{paths, repository::CLASS};
 
-use crate::{cluster::Shape, environment::Environment, manifests, network::Guests, versions};
+use crate::{cluster::Shape, manifests, network::Guests, versions};
 
 /// The examples have the addresses from 10.0.1.10 on, in the order of a cluster's block.
 const FIRST_HOST: u16 = 10;
@@ -59,9 +59,12 @@ pub fn behind_load_balancer(text: &str) -> String {
         .collect()
 }
 
-/// Returns the file of the demo, whose site has a load balancer and one VM template.
-pub fn of_demo(shape: &Shape) -> Result<String> {
-    let text = behind_load_balancer(&read("basic", shape)?);
+/// Returns the basic example, with the VM template that every simulated site has.
+pub fn basic(shape: &Shape) -> Result<String> {
+    let mut text = read("basic", shape)?;
+    if !shape.has_virtual_address {
+        text = behind_load_balancer(&text);
+    }
     let pinned = versions::pinned()?;
     Ok(text
         .replace(&format!("-node-{pinned}"), "-node")
@@ -69,8 +72,8 @@ pub fn of_demo(shape: &Shape) -> Result<String> {
 }
 
 /// Returns what the examples need: the namespace, the credentials, and the class of the release.
-pub fn prerequisites(environment: &Environment, shape: &Shape) -> Result<Vec<Value>> {
-    let mut objects = shape.objects()?;
+pub fn prerequisites(shape: &Shape) -> Result<Vec<Value>> {
+    let mut objects = shape.published()?;
     objects.retain(|object| object["kind"] == "Namespace" || object["kind"] == "Secret");
     for secret in objects
         .iter_mut()
@@ -78,8 +81,7 @@ pub fn prerequisites(environment: &Environment, shape: &Shape) -> Result<Vec<Val
     {
         secret["metadata"]["name"] = json!("dcs-credentials");
     }
-    let class = fs::read_to_string(environment.dir.join("releases").join(CLASS_FILE))?;
-    objects.extend(in_namespace(&class, shape)?);
+    objects.extend(in_namespace(CLASS, shape)?);
     Ok(objects)
 }
 

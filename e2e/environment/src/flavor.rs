@@ -4,17 +4,9 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::Shape,
-    environment::Environment,
-    example,
-    kinds::{CONTROL_PLANE, POOL},
-    manifests,
-    network::Guests,
+    cluster::Shape, edit, environment::Environment, kinds::POOL, manifests, network::Guests,
     process,
 };
-
-/// Mount point of the persistent disk that each machine of [`Flavor::PersistentDisks`] has.
-pub const DATA_PATH: &str = "/var/data";
 
 /// A value of clusterctl's `--flavor`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -56,13 +48,7 @@ pub async fn render(
         .arg(format!("--worker-machine-count={}", shape.workers))
         .args(match flavor {
             Flavor::Default => None,
-            Flavor::Class => {
-                return Ok([
-                    example::prerequisites(environment, shape)?,
-                    example::in_namespace(&example::of_demo(shape)?, shape)?,
-                ]
-                .concat());
-            }
+            Flavor::Class => return shape.objects(),
             Flavor::PersistentDisks => Some("--flavor=persistent-disks"),
             Flavor::Topology => Some("--flavor=topology"),
         })
@@ -85,57 +71,19 @@ pub fn switch_off_sandbox_network(objects: &mut [Value]) {
         "path": "/etc/cni/net.d/reserved",
         "content": "for the network plugin of the template",
     });
-    for files in kubeadm_configs(objects).filter_map(|config| config["files"].as_array_mut()) {
+    for files in edit::kubeadm_configs(objects).filter_map(|config| config["files"].as_array_mut())
+    {
         files.push(file.clone());
     }
 }
 
-/// Returns the kubeadm configurations in the objects of a cluster, for changes.
-pub fn kubeadm_configs(objects: &mut [Value]) -> impl Iterator<Item = &mut Value> {
-    objects.iter_mut().filter_map(|object| {
-        let pointer = match object["kind"].as_str()? {
-            kind if kind == CONTROL_PLANE.name => "/spec/kubeadmConfigSpec",
-            "KubeadmControlPlaneTemplate" => "/spec/template/spec/kubeadmConfigSpec",
-            "KubeadmConfigTemplate" => "/spec/template/spec",
-            _ => return None,
-        };
-        object.pointer_mut(pointer)
-    })
-}
-
-/// Returns the objects that templates refer to. Each pool has three entries, and the first entry
-/// has a second NIC.
+/// Returns the objects that templates refer to.
 pub fn site_objects(shape: &Shape, flavor: Flavor) -> Result<Vec<Value>> {
-    let mut objects = Shape {
-        workers: 1,
-        ..shape.clone()
-    }
-    .objects()?;
-    objects.retain(|object| {
-        ["Namespace", "Secret", POOL.name]
-            .iter()
-            .any(|kind| object["kind"] == *kind)
-    });
-    for entry in objects
-        .iter_mut()
-        .filter_map(|object| object.pointer_mut("/spec/pool")?.as_array_mut())
-        .flatten()
-    {
-        entry["persistentDisk"] = if flavor == Flavor::PersistentDisks {
-            json!([data_disk()])
-        } else {
-            json!([])
-        };
+    let mut objects = shape.of_kinds(&["Namespace", "Secret", POOL.name])?;
+    if flavor == Flavor::PersistentDisks {
+        for entry in objects.iter_mut().flat_map(edit::entries) {
+            entry["persistentDisk"] = json!([edit::data_disk()]);
+        }
     }
     Ok(objects)
-}
-
-/// Returns a persistent disk of a pool entry that is mounted at [`DATA_PATH`].
-pub fn data_disk() -> Value {
-    json!({
-        "slot": 0,
-        "quantityGB": 10,
-        "datastoreClusterName": "dsc-kubernetes",
-        "path": DATA_PATH,
-    })
 }

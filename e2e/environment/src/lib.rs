@@ -14,9 +14,13 @@ pub mod wait;
 
 // Descriptions of objects, clusters and providers.
 pub mod cluster;
+pub mod edit;
+pub mod example;
 pub mod inventory;
 pub mod kinds;
 pub mod manifests;
+mod objects;
+mod published;
 pub mod tree;
 pub mod versions;
 
@@ -32,7 +36,6 @@ mod environment;
 
 // What a user does in an environment.
 pub mod backup;
-pub mod example;
 pub mod flavor;
 pub mod kubectl;
 pub mod qemu;

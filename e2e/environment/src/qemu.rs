@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster::Shape,
+    edit,
     environment::Environment,
     flavor::{self, Flavor},
     mirror::Mirror,
@@ -56,7 +57,7 @@ pub async fn render(
     // An emulated API server starts in three minutes, and kubeadm waits for one.
     let timeouts =
         json!({"kubernetesAPICallSeconds": 900, "controlPlaneComponentHealthCheckSeconds": 900});
-    for config in flavor::kubeadm_configs(&mut objects)
+    for config in edit::kubeadm_configs(&mut objects)
         .filter(|config| config.get("initConfiguration").is_some())
     {
         for command in ["initConfiguration", "joinConfiguration"] {

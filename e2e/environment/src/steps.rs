@@ -22,7 +22,10 @@ use tokio::process::Command;
 use xtask::progress::Progress;
 
 use crate::{
-    cluster::Shape, environment::Environment, kinds, management, manifests, process, tree, wait,
+    cluster::{Role, Shape, Source},
+    edit,
+    environment::Environment,
+    kinds, management, manifests, process, tree, wait,
 };
 
 /// Timeout for the creation of a cluster on a busy machine with two cores.
@@ -296,6 +299,57 @@ fn is_ready(node: &Node) -> bool {
     })
 }
 
+/// Applies a JSON patch to the Cluster.
+pub async fn patch_cluster(environment: &Environment, shape: &Shape, patch: &Value) -> Result<()> {
+    let mut kubectl = environment.management.kubectl();
+    kubectl.args([
+        "patch",
+        "cluster",
+        &shape.name,
+        "--namespace",
+        &shape.namespace,
+    ]);
+    kubectl.args(["--type=json", &format!("--patch={patch}")]);
+    process::output(&mut kubectl, None).await.map(drop)
+}
+
+/// Adds the labels of an add-on to a cluster of the class.
+pub async fn select_add_on(environment: &Environment, shape: &Shape, name: &str) -> Result<()> {
+    let labels = edit::add_on_labels(&shape.objects()?, name)?;
+    let patch = Patch::Merge(json!({"metadata": {"labels": labels}}));
+    kinds::api(
+        &environment.management.client,
+        &shape.namespace,
+        kinds::CLUSTER,
+    )
+    .patch(&shape.name, &PatchParams::default(), &patch)
+    .await?;
+    Ok(())
+}
+
+/// Requests another number of machines.
+pub async fn set_replicas(
+    environment: &Environment,
+    shape: &Shape,
+    role: Role,
+    replicas: u32,
+) -> Result<()> {
+    if shape.source == Source::Class {
+        let path = format!("{}/replicas", edit::group_pointer(role));
+        let patch = json!([{"op": "replace", "path": path, "value": replicas}]);
+        return patch_cluster(environment, shape, &patch).await;
+    }
+    let kind = match role {
+        Role::ControlPlane => kinds::CONTROL_PLANE,
+        Role::Worker => kinds::MACHINE_DEPLOYMENT,
+    };
+    let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));
+    kinds::api(&environment.management.client, &shape.namespace, kind)
+        .patch(&shape.group_name(role), &PatchParams::default(), &patch)
+        .await?;
+    Ok(())
+}
+
 /// Scales the control plane and the workers, and waits until exactly these machines and nodes are
 /// ready.
 pub async fn scale(
@@ -305,28 +359,8 @@ pub async fn scale(
     workers: u32,
     progress: &Progress,
 ) -> Result<()> {
-    let client = environment.management.client.clone();
-    let scaled = [
-        (
-            kinds::CONTROL_PLANE,
-            format!("{}-kcp", shape.name),
-            control_plane,
-        ),
-        (
-            kinds::MACHINE_DEPLOYMENT,
-            format!("{}-md-0", shape.name),
-            workers,
-        ),
-    ];
-    for (kind, name, replicas) in scaled {
-        let api = kinds::api(&client, &shape.namespace, kind);
-        api.patch(
-            &name,
-            &PatchParams::default(),
-            &Patch::Merge(json!({"spec": {"replicas": replicas}})),
-        )
-        .await?;
-    }
+    set_replicas(environment, shape, Role::ControlPlane, control_plane).await?;
+    set_replicas(environment, shape, Role::Worker, workers).await?;
     shape.control_plane = control_plane;
     shape.workers = workers;
     let stage = progress.stage(format!(
@@ -375,7 +409,7 @@ pub async fn add_worker_entry(environment: &Environment, shape: &Shape, number: 
         &shape.namespace,
         kinds::POOL,
     );
-    let name = format!("{}-worker-pool", shape.name);
+    let name = shape.pool_name(Role::Worker);
     let pool = pools.get(&name).await?;
     let mut entries = pool.data["spec"]["pool"]
         .as_array()

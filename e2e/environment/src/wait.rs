@@ -24,6 +24,21 @@ pub async fn until<T>(
     }
 }
 
+/// Calls `check` until it succeeds. Checks on real nodes start processes, so they run less often.
+pub async fn until_ok<T>(
+    timeout: Duration,
+    mut check: impl AsyncFnMut() -> Result<T>,
+) -> Result<T> {
+    until(timeout, async || {
+        let result = check().await.map_err(|error| format!("{error:#}"));
+        if result.is_err() {
+            tokio::time::sleep(3 * PERIOD).await;
+        }
+        Ok(result)
+    })
+    .await
+}
+
 /// Returns the result of a check for [`until`].
 pub fn met(is_met: bool, state: impl FnOnce() -> String) -> Result<(), String> {
     if is_met { Ok(()) } else { Err(state()) }

@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use cluster_api::v1beta2::Machine;
 use environment::{
     Environment, Inputs, Setup, SiteSetup,
-    cluster::{NAMESPACE, Shape},
+    cluster::{NAMESPACE, Role, Shape},
     inventory::{self, add_capacity},
     kinds, manifests,
     network::{Guests, Network},
@@ -235,7 +235,7 @@ async fn measure_creation(
     {
         let patch = Patch::Merge(json!({"spec": {"replicas": 1 + added}}));
         api.patch(
-            &format!("{}-md-0", shape.name),
+            &shape.group_name(Role::Worker),
             &PatchParams::default(),
             &patch,
         )

@@ -16,7 +16,7 @@ use xtask::{milestone::Milestone, paths, progress::Progress};
 use self::{builds::Builds, shell::Shell};
 use crate::{
     backup,
-    cluster::{BootFormat, Replicas, Shape},
+    cluster::{BootFormat, Replicas, Shape, Source},
     environment::{Environment, Setup, SiteSetup},
     flavor::{self, Flavor},
     inputs::Inputs,
@@ -63,9 +63,13 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     };
     let mut inventory = inventory::default(&inputs.binaries).await?;
     vm_template::add_share(&mut inventory);
-    let spare = spare_address(&shape);
+    let balancers = match shape.source {
+        _ if shape.has_virtual_address => Vec::new(),
+        Source::Class => vec![shape.balancer()],
+        _ => vec![format!("{},{}", shape.balancer(), spare_address(&shape))],
+    };
     let site = site::Options {
-        balancers: vec![format!("{},{spare}", shape.balancer())],
+        balancers,
         inventory: Some(inventory),
         real_time: false,
     };
@@ -140,10 +144,18 @@ fn shape(options: &Options) -> Result<Shape> {
         bail!("--boot: the file of --flavor class uses Ignition; omit the option");
     }
     let network = Network::new(options.guests)?;
+    let has_class = options.flavor == Some(Flavor::Class);
     Ok(Shape {
         control_plane,
         workers,
         boot: options.boot,
+        source: if has_class {
+            Source::Class
+        } else {
+            Source::Published
+        },
+        // Memory guests cannot run keepalived.
+        has_virtual_address: has_class && options.guests != Guests::Memory,
         ..Shape::new("demo", version, network)
     })
 }

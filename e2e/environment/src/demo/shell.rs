@@ -28,7 +28,7 @@ impl Shell {
         let workload = steps::kubeconfig(environment, shape).await?;
         fs::copy(workload, folder.join("demo.kubeconfig"))?;
         if has_file {
-            fs::write(folder.join("demo.yaml"), example::of_demo(shape)?)?;
+            fs::write(folder.join("demo.yaml"), example::basic(shape)?)?;
         }
         let management = folder.join("management.kubeconfig");
         fs::copy(&environment.management.kubeconfig, &management)?;

@@ -64,9 +64,14 @@ pub async fn nodes(cluster: &Cluster) -> Result<Value> {
                 })
                 .map(|(name, value)| (name.clone(), value.clone()))
                 .collect();
+            let mut conditions = conditions(node);
+            // flannel sets this one, and memory guests do not run it.
+            if let Some(conditions) = conditions.as_object_mut() {
+                conditions.remove("NetworkUnavailable");
+            }
             json!({
                 "labels": labels, "taints": node["spec"]["taints"],
-                "addresses": node["status"]["addresses"], "conditions": conditions(node),
+                "addresses": node["status"]["addresses"], "conditions": conditions,
                 "kubelet": node["status"]["nodeInfo"]["kubeletVersion"],
             })
         });
@@ -92,9 +97,11 @@ pub async fn static_pods(cluster: &Cluster) -> Result<Value> {
             .list_until(&path, "ready on every machine", are_ready)
             .await?;
         let fields = pods.iter().map(|pod| {
+            // A real API server also copies the zone and the region of the Node.
+            let labels = &pod["metadata"]["labels"];
             json!({
                 "name": name(pod),
-                "labels": pod["metadata"]["labels"],
+                "labels": {"component": labels["component"], "tier": labels["tier"]},
                 "phase": pod["status"]["phase"],
                 "image": pod["spec"]["containers"][0]["image"],
             })

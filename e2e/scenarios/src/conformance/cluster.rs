@@ -107,8 +107,9 @@ impl Cluster {
         for (field, placeholder) in [("podSubnet", "{pods}."), ("serviceSubnet", "{services}.")] {
             let subnet = config["networking"][field]
                 .as_str()
-                .and_then(|subnet| subnet.strip_suffix("0.0/16"));
-            let prefix = subnet.with_context(|| format!("{field} is not a /16 network"))?;
+                .and_then(|subnet| Some(subnet.rsplit_once("0.0/")?.0));
+            let prefix =
+                subnet.with_context(|| format!("{field} is smaller than a /16 network"))?;
             self.placeholders
                 .push((prefix.to_owned(), placeholder.to_owned()));
         }

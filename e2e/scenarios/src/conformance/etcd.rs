@@ -128,8 +128,10 @@ pub async fn members(cluster: &Cluster) -> Result<Value> {
             "another member answers for {}",
             machine.name
         );
+        // Sandbox guests get the pinned patch release for each tag.
+        let version = status["version"].as_str().unwrap_or_default();
         let member = json!({
-            "version": status["version"],
+            "version": version.rsplit_once('.').map(|(series, _)| series),
             "peerURLs": own["peerURLs"],
             "clientURLs": own["clientURLs"],
         });

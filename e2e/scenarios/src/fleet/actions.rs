@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use backon::{ConstantBuilder, Retryable};
 use environment::{
-    cluster::Shape,
+    cluster::{Role, Shape},
     kinds::{self, CONTROL_PLANE, Kind, MACHINE_DEPLOYMENT},
     wait,
 };
@@ -20,7 +20,7 @@ use kube::{
 };
 use serde_json::{Value, json};
 
-use super::{plan::Plan, state::Role};
+use super::plan::Plan;
 
 /// Kinds that Cluster API does not own.
 const UNOWNED: &[Kind] = &[kinds::POOL, kinds::TEMPLATE, kinds::KUBEADM_CONFIG_TEMPLATE];
@@ -73,7 +73,7 @@ async fn create_one(client: &Client, namespace: &str, object: Value) -> Result<(
 
 /// Changes the number of workers.
 pub async fn scale(client: Client, shape: Shape, workers: u32) -> Result<()> {
-    let deployment = format!("{}-md-0", shape.name);
+    let deployment = shape.group_name(Role::Worker);
     change(
         &client,
         &shape,
@@ -111,13 +111,13 @@ pub async fn upgrade_with(
                 "machineTemplate": machine,
                 "kubeadmConfigSpec": config,
             });
-            (CONTROL_PLANE, format!("{}-kcp", shape.name), spec)
+            (CONTROL_PLANE, shape.group_name(Role::ControlPlane), spec)
         }
         Role::Worker => {
             let machine = json!({"version": version, "infrastructureRef": reference});
             (
                 MACHINE_DEPLOYMENT,
-                format!("{}-md-0", shape.name),
+                shape.group_name(Role::Worker),
                 json!({"template": {"spec": machine}}),
             )
         }

@@ -49,7 +49,6 @@ use record::{Pair, Run};
 
 pub use self::{
     actions::{upgrade, upgrade_with},
-    state::Role,
     statistics::Spread,
 };
 

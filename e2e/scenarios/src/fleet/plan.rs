@@ -2,15 +2,13 @@
 
 use anyhow::{Context, Result, ensure};
 use environment::{
-    cluster::{LAST_LARGE_INDEX, Shape},
+    cluster::{LAST_LARGE_INDEX, Role, Shape},
     inventory::{IMAGE, add_capacity, add_image},
     network::Network,
     versions::patch_after,
 };
 use serde_json::{Value, json};
 use xtask::fleet;
-
-use super::state::Role;
 
 /// Open files of the simulator per cluster: the listener of the load balancer, and three for each
 /// connection (accepted and forwarded by the load balancer, accepted by the machine). Core and the

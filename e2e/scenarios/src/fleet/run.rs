@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use environment::{
     Environment,
-    cluster::{NAMESPACE, Shape},
+    cluster::{NAMESPACE, Role, Shape},
     providers::CORE,
     steps,
 };
@@ -30,7 +30,7 @@ use super::{
     api_server::Counters,
     plan::Plan,
     record::{Phase, Run, Sample, Secrets},
-    state::{Role, State, Watch},
+    state::{State, Watch},
 };
 use crate::measure::{self, Audit, ByProcess, ByProvider, Requests};
 

@@ -1,6 +1,6 @@
 //! State of all clusters according to the conditions of Clusters and Machines.
 
-use environment::steps::is_available;
+use environment::{cluster::Role, steps::is_available};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Debug,
@@ -24,26 +24,6 @@ use kube::{
 };
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
-
-/// Role of a Machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// It runs the control plane.
-    ControlPlane,
-    /// It runs workloads.
-    Worker,
-}
-
-impl Role {
-    /// Returns the role of a Machine.
-    pub fn of(machine: &Machine) -> Self {
-        if machine.is_control_plane() {
-            Self::ControlPlane
-        } else {
-            Self::Worker
-        }
-    }
-}
 
 /// Watches of a namespace. They end when this is dropped.
 pub struct Watch {

@@ -117,7 +117,13 @@ impl Manifests<'_> {
     /// The Secret is missing, then has a wrong password, then the right one.
     async fn create_credentials(&self) -> Result<()> {
         let secret = format!("{}-credentials", self.shape.name);
-        let missing = ["Secret", "DCSMachineTemplate", "DCSIpHostnamePool"];
+        // The cluster has no workers, so their MachineDeployment stays missing.
+        let missing = [
+            "Secret",
+            "DCSMachineTemplate",
+            "DCSIpHostnamePool",
+            "MachineDeployment",
+        ];
         let mut objects = self.objects.clone();
         objects.retain(|object| !missing.iter().any(|kind| object["kind"] == *kind));
         steps::apply_as_user(self.environment, &objects).await?;

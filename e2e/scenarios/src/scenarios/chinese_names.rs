@@ -1,13 +1,8 @@
-//! A cluster of the default template at a site whose objects have Chinese names.
+//! A cluster at a site whose objects have Chinese names.
 
 use anyhow::{Context, Result, ensure};
 use dcs_adapter::check::{Severity, TrialOptions};
-use environment::{
-    Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
-    kinds, steps,
-};
+use environment::{Environment, cluster::Shape, edit, kinds, steps};
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
@@ -52,22 +47,29 @@ pub fn add_to(inventory: &mut Value) -> Result<()> {
 
 /// Checks the site, creates the cluster with thin and persistent disks, and deletes it.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let domains = format!("[{{name: {COMPUTE_CLUSTER}}}]");
-    let variables = [
-        ("DCS_FAILURE_DOMAINS", domains.as_str()),
-        ("DCS_FOLDER", FOLDER),
-        ("DCS_DATASTORE_CLUSTER", DATASTORE_CLUSTER),
-        ("DCS_SWITCH", SWITCH),
-        ("DCS_PORT_GROUP", PORT_GROUP),
-        ("DCS_VM_TEMPLATE", VM_TEMPLATE),
-        ("DCS_DISK_PROVISIONING", "Thin"),
-    ];
-    let mut objects = flavor::render(environment, shape, Flavor::Default, &variables).await?;
+    let placement = json!({
+        "folder": FOLDER,
+        "datastoreCluster": DATASTORE_CLUSTER,
+        "switch": SWITCH,
+        "portGroup": PORT_GROUP,
+        "provisioning": "Thin",
+    });
+    let mut objects = shape.objects()?;
+    for (name, value) in [
+        ("failureDomains", json!([{"name": COMPUTE_CLUSTER}])),
+        ("placement", placement),
+        (
+            "versions",
+            json!([{"kubernetes": shape.version, "vmTemplate": VM_TEMPLATE}]),
+        ),
+    ] {
+        edit::set_variable(&mut objects, name, value)?;
+    }
     let disk = json!({
         "slot": 0,
         "quantityGB": 10,
         "datastoreName": DATASTORE,
-        "path": flavor::DATA_PATH,
+        "path": edit::DATA_PATH,
         "provisioning": "Thin",
     });
     let workers = objects

@@ -1,4 +1,4 @@
-//! clusterctl creates a cluster from a template, replaces its kubeadm providers, and moves it.
+//! clusterctl replaces the kubeadm providers of a cluster, and moves it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,10 +10,10 @@ use anyhow::{Context, Result, ensure};
 use cluster_api::v1beta2::Machine;
 use environment::{
     Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
+    cluster::{Role, Shape},
+    edit,
     kinds::{self, CONTROL_PLANE, POOL, TEMPLATE},
-    manifests, process,
+    process,
     steps::{self, is_available},
     versions, wait,
 };
@@ -24,10 +24,7 @@ use serde_json::{Value, json};
 use xtask::{fleet::Managers, progress::Progress};
 
 use super::identity;
-use crate::{
-    fleet::{self, Role},
-    invariants,
-};
+use crate::{fleet, invariants};
 
 /// Timeout for the upgrade of the machines of one role on a busy machine with two cores.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -82,7 +79,7 @@ async fn replace_twice(
     )
     .await?;
     ensure!(
-        tree.contains(&format!("{}-kcp, {}", shape.name, shape.version)),
+        tree.contains(&format!("{}-control-plane, {}", shape.name, shape.version)),
         "clusterctl describes\n{tree}"
     );
 
@@ -96,15 +93,18 @@ async fn replace_twice(
         .await?;
     add_worker(environment, shape, progress).await?;
     let version = versions::patch_after(&shape.version)?;
+    set_version(environment, shape, &version).await?;
     for role in [Role::ControlPlane, Role::Worker] {
-        upgrade(environment, shape, role, &version, progress).await?;
+        wait_upgraded(environment, shape, role, &version).await?;
     }
     let control_planes = kinds::api(
         &environment.management.client,
         &shape.namespace,
         CONTROL_PLANE,
     );
-    let control_plane = control_planes.get(&format!("{}-kcp", shape.name)).await?;
+    let control_plane = control_planes
+        .get(&shape.group_name(Role::ControlPlane))
+        .await?;
     let versions = &control_plane.data["status"]["versions"];
     let expected = json!([{"version": version, "replicas": shape.control_plane}]);
     ensure!(
@@ -119,30 +119,12 @@ async fn replace_twice(
     add_worker(environment, shape, progress).await
 }
 
-/// Creates a cluster with `clusterctl generate cluster`. It has an identity, which the move must
-/// copy.
+/// Creates a cluster with an identity, which the move must copy.
 async fn create(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let mut objects = flavor::render(
-        environment,
-        shape,
-        Flavor::Default,
-        &[("DCS_IDENTITY", &shape.namespace)],
-    )
-    .await?;
+    let mut objects = shape.objects()?;
+    edit::set_variable(&mut objects, "identity", json!(shape.namespace))?;
     identity::move_to_identity(&mut objects, &shape.namespace)?;
-    let list = manifests::list(&objects);
-    // The following steps use the names of the published manifests.
-    let name = &shape.name;
-    let list = list.replace(&format!("{name}-control-plane"), &format!("{name}-kcp"));
-    let list = list.replace(&format!("{name}-workers"), &format!("{name}-md-0"));
-    process::output(
-        environment
-            .management
-            .kubectl()
-            .args(["apply", "--filename", "-"]),
-        Some(list.as_bytes()),
-    )
-    .await?;
+    steps::apply_as_user(environment, &objects).await?;
     steps::available(environment, shape, progress)
         .await
         .map(drop)
@@ -216,18 +198,8 @@ pub async fn move_during_handover(
 /// Returns the objects of a cluster whose machines pass on a disk.
 pub fn with_persistent_disks(shape: &Shape) -> Result<Vec<Value>> {
     let mut objects = shape.objects()?;
-    let disk = json!({
-        "slot": 0,
-        "quantityGB": 10,
-        "datastoreClusterName": "dsc-kubernetes",
-        "path": "/var/cpaas",
-    });
-    for entry in objects
-        .iter_mut()
-        .filter_map(|object| object.pointer_mut("/spec/pool")?.as_array_mut())
-        .flatten()
-    {
-        entry["persistentDisk"] = json!([disk]);
+    for role in [Role::ControlPlane, Role::Worker] {
+        edit::add_data_disks(&mut objects, shape, role)?;
     }
     Ok(objects)
 }
@@ -248,13 +220,7 @@ async fn hand_over(
     });
     source.site.request(Method::POST, "faults", &fault).await?;
     let moved = async {
-        fleet::upgrade(
-            source.management.client.clone(),
-            shape.clone(),
-            Role::ControlPlane,
-            version.clone(),
-        )
-        .await?;
+        set_version(source, shape, &version).await?;
         wait::until(UPGRADE_TIMEOUT, async || {
             let volumes = persistent_volumes(source, shape).await?;
             Ok(wait::met(volumes.values().any(Value::is_null), || {
@@ -304,8 +270,11 @@ pub async fn persistent_volumes(
     shape: &Shape,
 ) -> Result<BTreeMap<String, Value>> {
     let volumes = environment.site.control("volumes").await?;
-    let prefix = format!("{}-", shape.name);
-    let is_of_pool = |name: &str| name.contains(&prefix) && name.contains("-pool-");
+    let pools = [Role::ControlPlane, Role::Worker].map(|role| shape.pool_name(role));
+    let is_of_pool = |name: &str| {
+        name.rsplit_once('-')
+            .is_some_and(|(prefix, _hash)| pools.iter().any(|pool| pool == prefix))
+    };
     let of_pool = |volume: &&Value| volume["name"].as_str().is_some_and(is_of_pool);
     let volumes = volumes.as_array().into_iter().flatten().filter(of_pool);
     Ok(volumes
@@ -405,7 +374,18 @@ async fn add_worker(
     Ok(())
 }
 
-/// Upgrades the machines of a role, and waits until all are available.
+/// Begins the upgrade of a cluster of the class.
+async fn set_version(environment: &Environment, shape: &Shape, version: &str) -> Result<()> {
+    let item = json!({"kubernetes": version, "vmTemplate": format!("basalt-node-{version}")});
+    let patch = json!([
+        {"op": "test", "path": "/spec/topology/variables/1/name", "value": "versions"},
+        {"op": "add", "path": "/spec/topology/variables/1/value/-", "value": item},
+        {"op": "replace", "path": "/spec/topology/version", "value": version},
+    ]);
+    steps::patch_cluster(environment, shape, &patch).await
+}
+
+/// Upgrades the machines of a role without a class, and waits until all are available.
 pub async fn upgrade(
     environment: &mut Environment,
     shape: &Shape,

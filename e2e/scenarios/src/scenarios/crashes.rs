@@ -7,7 +7,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use environment::{Environment, cluster::Shape, crash_points::CrashPoint, flavor, steps, wait};
+use environment::{
+    Environment,
+    cluster::{Role, Shape},
+    crash_points::CrashPoint,
+    edit, steps, wait,
+};
 use xtask::progress::Progress;
 
 use super::{ipam, workload};
@@ -23,6 +28,9 @@ const SLOW: &[&str] = &["disks-create", "vrm-create-volume"];
 /// Effects that a process skips as long as it remembers their result, so that they need an earlier
 /// crash.
 const AFTER_RESTART: &[&str] = &["sync-machine", "vrm-login"];
+
+/// Effects that only a cluster without a class reaches.
+pub const WITHOUT_CLASS: &[&str] = &["own-template"];
 
 /// Effects that scaling a control plane must reach.
 const SCALING: &[&str] = &["cluster-put-rule", "remove-etcd-member", "vrm-change-rule"];
@@ -180,13 +188,9 @@ async fn live(
 /// Applies the manifests, and retries while a webhook restarts.
 async fn apply(environment: &mut Environment, shape: &Shape) -> Result<()> {
     let mut objects = shape.objects()?;
-    ipam::select(&mut objects, shape);
-    // Without this file, the provider generates the encryption key.
-    for files in
-        flavor::kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array_mut())
-    {
-        files.retain(|file| file["path"] != "/etc/kubernetes/encryption-provider.conf");
-    }
+    ipam::select(&mut objects, shape)?;
+    edit::set_variable(&mut objects, "controlPlaneHA", true.into())?;
+    edit::add_data_disks(&mut objects, shape, Role::Worker)?;
     wait::until(TIMEOUT, async || {
         environment.check_processes()?;
         Ok(steps::apply_as_user(environment, &objects)
@@ -217,9 +221,10 @@ mod tests {
     fn manual_has_the_number_of_required_crash_points() {
         let points = effects::crash_points();
         let excuses = excuses().unwrap();
+        let elsewhere = [SCALING, WITHOUT_CLASS].concat();
         let required = points
             .iter()
-            .filter(|point| SCALING.contains(&point.effect) || !is_excused(**point, &excuses));
+            .filter(|point| elsewhere.contains(&point.effect) || !is_excused(**point, &excuses));
         let figure = format!("{} of the {} crash points", required.count(), points.len());
         let manual =
             std::fs::read_to_string(xtask::paths::workspace().join("docs/testing.md")).unwrap();

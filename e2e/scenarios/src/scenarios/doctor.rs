@@ -19,7 +19,17 @@ pub async fn check(environment: &Environment, shape: &Shape) -> Result<()> {
         &["--secrets", "--network"],
     )
     .await?;
-    expect(&diagnosis, &["rights", "contract", "secrets", "etcd"], "Ok")?;
+    expect(
+        &diagnosis,
+        &["rights", "contract", "secrets", "keepalived", "power-cut"],
+        "Ok",
+    )?;
+    // The etcd that the pinned kubeadm installs is older than the etcd project advises for upgrades.
+    expect(&diagnosis, &["etcd"], "Warning")?;
+    ensure!(
+        !diagnosis.to_string().contains("imageTag"),
+        "doctor advises a field that the class lacks"
+    );
     // Memory guests serve etcd only through their API server.
     expect(
         &diagnosis,

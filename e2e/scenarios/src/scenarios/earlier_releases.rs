@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, slice};
 use anyhow::{Context, Result, ensure};
 use environment::{
     Environment, Setup,
-    cluster::Shape,
+    cluster::{Role, Shape},
     process,
     providers::{BACKUP, BOOTSTRAP, CONTROL_PLANE, DCS, Provider},
     steps, versions,
@@ -23,7 +23,7 @@ use super::{
     recovery::data::{expect, newest_snapshot, write},
     user::User,
 };
-use crate::{fleet::Role, invariants};
+use crate::invariants;
 
 /// End of the name of a VM template with the NIC `eth0`, which the first release needs.
 pub const IMAGE: &str = "eth0";

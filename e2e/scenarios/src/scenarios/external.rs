@@ -7,7 +7,11 @@ use anyhow::{Context, Result, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair};
 use environment::{
-    Environment, cluster::Shape, flavor, kinds, kubectl, process::Process, steps, wait,
+    Environment,
+    cluster::{Role, Shape},
+    edit, kinds, kubectl,
+    process::Process,
+    steps, wait,
 };
 use jiff::Timestamp;
 use kube::{
@@ -32,16 +36,15 @@ pub async fn etcd(environment: &mut Environment, shape: &Shape, progress: &Progr
     let url = format!("https://{address}:2379");
     let mut server = start_etcd(environment, &authority, &url, address.into())?;
     let mut objects = shape.objects()?;
-    for config in flavor::kubeadm_configs(&mut objects) {
-        config["clusterConfiguration"]["etcd"] = json!({
-            "external": {
-                "endpoints": [url],
-                "caFile": format!("{PKI}/etcd/ca.crt"),
-                "certFile": format!("{PKI}/apiserver-etcd-client.crt"),
-                "keyFile": format!("{PKI}/apiserver-etcd-client.key"),
-            },
-        });
-    }
+    let config = &mut edit::first(&mut objects, kinds::CONTROL_PLANE)?["spec"]["kubeadmConfigSpec"];
+    config["clusterConfiguration"]["etcd"] = json!({
+        "external": {
+            "endpoints": [url],
+            "caFile": format!("{PKI}/etcd/ca.crt"),
+            "certFile": format!("{PKI}/apiserver-etcd-client.crt"),
+            "keyFile": format!("{PKI}/apiserver-etcd-client.key"),
+        },
+    });
     steps::apply_as_user(environment, &objects).await?;
     reported(
         environment,
@@ -85,7 +88,7 @@ pub async fn etcd(environment: &mut Environment, shape: &Shape, progress: &Progr
     let rollout = Patch::Merge(json!({"spec": {"rollout": {"after": after}}}));
     control_planes
         .patch(
-            &format!("{}-kcp", shape.name),
+            &shape.group_name(Role::ControlPlane),
             &PatchParams::default(),
             &rollout,
         )
@@ -166,7 +169,7 @@ pub async fn certificate_authority(
     let key = |path: &str| path.replace('/', "-");
     let mut objects = shape.objects()?;
     for listed in
-        flavor::kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array_mut())
+        edit::kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array_mut())
     {
         listed.extend(files.iter().map(|(path, _)| {
             let from = json!({
@@ -361,7 +364,9 @@ async fn reported(
     );
     let message = wait::until(TIMEOUT, async || {
         environment.check_processes()?;
-        let control_plane = control_planes.get(&format!("{}-kcp", shape.name)).await?;
+        let control_plane = control_planes
+            .get(&shape.group_name(Role::ControlPlane))
+            .await?;
         let conditions = control_plane.data["status"]["conditions"]
             .as_array()
             .into_iter()

@@ -12,7 +12,8 @@ use anyhow::{Context, Result, bail, ensure};
 use environment::{
     Environment,
     cluster::Shape,
-    flavor::{self, DATA_PATH, Flavor},
+    edit::{self, DATA_PATH},
+    flavor::{self, Flavor},
     kubectl::Kubectl,
     manifests, steps, wait,
 };
@@ -126,7 +127,7 @@ async fn render(
         .find(|object| object["metadata"]["name"] == name)
         .context("no pool of workers")?;
     for entry in pool["spec"]["pool"].as_array_mut().into_iter().flatten() {
-        entry["persistentDisk"] = json!([flavor::data_disk()]);
+        entry["persistentDisk"] = json!([edit::data_disk()]);
     }
     Ok(objects)
 }

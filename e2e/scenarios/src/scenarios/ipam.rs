@@ -4,7 +4,11 @@ use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use cluster_api::ipam::{GROUP, IPAddress, IPAddressClaim};
-use environment::{cluster::Shape, site::Site};
+use environment::{
+    cluster::{Role, Shape},
+    edit,
+    site::Site,
+};
 use kube::{
     Api, Client, ResourceExt,
     api::{ListParams, Patch, PatchParams},
@@ -16,16 +20,10 @@ const FINALIZER: &str = "ipam.example.com/release";
 const PERIOD: Duration = Duration::from_millis(300);
 
 /// Selects a pool of this provider for the control plane.
-pub fn select(objects: &mut [Value], shape: &Shape) {
-    let template = format!("{}-cp-template", shape.name);
-    for object in objects
-        .iter_mut()
-        .filter(|object| object["metadata"]["name"] == template)
-    {
-        let spec = &mut object["spec"]["template"]["spec"];
-        spec["ipHostPoolRef"] = json!({"apiGroup": GROUP, "kind": "TestPool", "name": shape.name});
-        spec["vmConfig"]["dns"] = json!(shape.network.address(0, 1));
-    }
+pub fn select(objects: &mut [Value], shape: &Shape) -> Result<()> {
+    let ipam = json!({"kind": "TestPool", "dnsServers": [shape.network.address(0, 1)]});
+    let pool = json!({"name": shape.name, "ipam": ipam});
+    edit::override_variable(objects, Role::ControlPlane, "pool", pool)
 }
 
 /// Answers the claims of a cluster. Fails if a claim is deleted before its VM.

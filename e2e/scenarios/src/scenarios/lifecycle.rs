@@ -1,14 +1,21 @@
 //! Clusters are created, used, scaled and deleted.
 
 use anyhow::{Result, ensure};
-use environment::{Environment, cluster::Shape, network::Guests, steps, versions};
+use environment::{
+    Environment,
+    cluster::{Role, Shape},
+    edit, kinds,
+    network::Guests,
+    steps, versions,
+};
+use serde_json::Value;
 use xtask::progress::Progress;
 
 use super::{
     clusterctl, crashes, doctor, idle, placement, recovery, scenario::ScenarioContext, user::User,
-    workload,
+    virtual_address, workload,
 };
-use crate::{conformance, fleet::Role, invariants};
+use crate::{conformance, invariants};
 
 /// Creates clusters at the same time, checks the placement of their VMs, uses and deletes them.
 pub async fn run(
@@ -18,7 +25,7 @@ pub async fn run(
 ) -> Result<()> {
     for shape in shapes {
         let mut objects = shape.objects()?;
-        placement::distribute(&mut objects);
+        placement::distribute(&mut objects, shape)?;
         steps::apply_as_user(environment, &objects).await?;
     }
     for shape in shapes {
@@ -57,8 +64,8 @@ pub async fn stays_available(
     steps::delete(environment, shape, progress).await
 }
 
-/// Uses a cluster, and compares it with the conformance record. One of real nodes is then repaired
-/// and restored.
+/// Uses a cluster, and compares it with the conformance record. One of real nodes then loses power,
+/// and is repaired and restored.
 pub async fn conformance(context: ScenarioContext<'_>) -> Result<()> {
     let ScenarioContext {
         environment,
@@ -77,6 +84,7 @@ pub async fn conformance(context: ScenarioContext<'_>) -> Result<()> {
         doctor::check(environment, shape).await?;
         conformance::run(environment, shape, options.record, progress).await?;
         if options.guests == Guests::Sandbox {
+            virtual_address::survives_power_cut(environment, shape, progress).await?;
             recovery::repair_and_restore(environment, shape, progress).await?;
         }
         steps::delete(environment, shape, progress).await?;
@@ -99,7 +107,17 @@ pub async fn scale(
 ) -> Result<()> {
     for shape in shapes {
         let mut shape = shape.clone();
-        steps::create(environment, &shape, progress).await?;
+        let mut objects = shape.objects()?;
+        edit::set_variable(&mut objects, "controlPlaneHA", true.into())?;
+        edit::add_data_disks(&mut objects, &shape, Role::Worker)?;
+        let pool = edit::find(
+            &mut objects,
+            kinds::POOL.name,
+            &shape.pool_name(Role::Worker),
+        )?;
+        pool["spec"]["pool"] = edit::entries(pool).take(3).map(Value::take).collect();
+        steps::apply_as_user(environment, &objects).await?;
+        steps::available(environment, &shape, progress).await?;
         steps::add_worker_entry(environment, &shape, 4).await?;
         crashes::arm_scaling(environment)?;
         for (control_plane, workers) in [(3, 4), (1, 1)] {

@@ -34,7 +34,13 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
 /// Waits until `why` names the loss of two of three members.
 pub async fn is_named(environment: &Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let stage = progress.stage("why names the lost quorum");
-    let why = wait::until(TIMEOUT, async || {
+    // No load balancer drops the last API server, which answers core until its kubelet ends it.
+    let timeout = if shape.has_virtual_address {
+        2 * TIMEOUT
+    } else {
+        TIMEOUT
+    };
+    let why = wait::until(timeout, async || {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let arguments = ["why", "cluster", &shape.name];
         let why = doctor::plugin(

@@ -40,7 +40,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
             .map(|found| found["spec"]["template"]["spec"].clone())
             .with_context(|| format!("there is no {suffix}"))
     };
-    let config = template("worker-kct")?;
+    let config = template("workers")?;
     let vm = template("worker-template")?;
     objects.retain(|object| {
         object["kind"] != "MachineDeployment" && object["kind"] != "KubeadmConfigTemplate"
@@ -58,15 +58,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         "infrastructureRef": {"apiGroup": GROUP, "kind": SCALING_GROUP.name, "name": name},
     });
     objects.extend([
-        object(
-            shape,
-            Kind {
-                version: "v1beta1",
-                ..kinds::KUBEADM_CONFIG
-            },
-            &name,
-            config,
-        ),
+        object(shape, kinds::KUBEADM_CONFIG, &name, config),
         object(shape, SCALING_GROUP, &name, json!({})),
         object(
             shape,

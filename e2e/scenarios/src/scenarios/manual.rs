@@ -152,7 +152,7 @@ async fn follow(environment: &mut Environment, shape: &Shape, progress: &Progres
     shell
         .variables
         .insert("CA_FILE", environment.site.ca.clone());
-    let mut credentials = example::prerequisites(environment, shape)?;
+    let mut credentials = example::prerequisites(shape)?;
     credentials.retain(|object| object["kind"] == "Secret");
     steps::apply_as_user(environment, &credentials).await?;
     for Page { page, .. } in pages()?.into_iter().filter(|page| page.skip.is_none()) {

@@ -55,4 +55,5 @@
   skip: >-
     The commands are for clusters with a failure, and most of them run on their machines. The scenarios in recovery/ run
     those for a lost quorum, control plane and management cluster. Those in outages/ run the commands for a
-    shutdown, a power cut and the maintenance of a host, and those in guards/ for a dead host.
+    shutdown, a power cut and the maintenance of a host, those in guards/ for a dead host, and virtual_address.rs for a
+    lost address.

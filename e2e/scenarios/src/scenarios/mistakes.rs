@@ -11,9 +11,8 @@ use cluster_api::{
 };
 use environment::{
     Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
-    kinds,
+    cluster::{Role, Shape},
+    edit, kinds,
     kubectl::Kubectl,
     manifests, process, steps, wait,
 };
@@ -28,15 +27,8 @@ use crate::invariants;
 const TIMEOUT: Duration = Duration::from_secs(200);
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let mut objects = flavor::render(environment, shape, Flavor::PersistentDisks, &[]).await?;
-    // The control plane of this flavor needs three machines. This one has no data to pass on.
-    let others = flavor::render(environment, shape, Flavor::Default, &[]).await?;
-    let is_of_control_plane = |object: &Value| {
-        object["kind"] == "KubeadmControlPlane"
-            || object["metadata"]["name"] == format!("{}-cp-pool", shape.name)
-    };
-    objects.retain(|object| !is_of_control_plane(object));
-    objects.extend(others.into_iter().filter(is_of_control_plane));
+    let mut objects = shape.objects()?;
+    edit::add_data_disks(&mut objects, shape, Role::Worker)?;
     steps::apply_as_user(environment, &objects).await?;
 
     let stage = progress.stage("deleting the first machine");

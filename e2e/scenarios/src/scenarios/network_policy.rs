@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, process, wait};
+use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, wait};
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
@@ -12,25 +12,6 @@ use super::pod_network;
 
 const SERVER: &str = "guarded";
 const CLIENTS: [&str; 3] = ["admitted", "remote", "local"];
-
-/// Installs the add-on in a running cluster, as the manual describes.
-pub async fn install(environment: &Environment, shape: &Shape) -> Result<()> {
-    let mut kubectl = environment.management.kubectl();
-    kubectl.args([
-        "label",
-        "--overwrite",
-        "--namespace",
-        &shape.namespace,
-        "cluster",
-        &shape.name,
-    ]);
-    process::output(
-        kubectl.arg("infrastructure.cluster.x-k8s.io/network-policies=true"),
-        None,
-    )
-    .await
-    .map(drop)
-}
 
 /// Runs a server on `node`. With a policy, only one of its clients on `other` reaches it, and not
 /// the one beside it.

@@ -1,12 +1,8 @@
-//! The manifest of the default template is generated and applied again with another setting.
+//! The manifest of a cluster without a class is applied again with another setting.
 
 use anyhow::{Context, Result, ensure};
-use environment::{
-    Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
-    steps,
-};
+use environment::{Environment, cluster::Shape, edit, steps};
+use serde_json::json;
 use xtask::progress::Progress;
 
 use super::user::User;
@@ -16,16 +12,15 @@ const WATCH: &str = "kubectl basalt why --watch";
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let user = User::new(environment, shape, progress)?;
-    let mut why = String::new();
-    for variables in [&[][..], &[("DCS_NTP_SERVERS", "[127.0.0.123]")]] {
-        ensure!(!why.contains("OUTDATED"), "new machines count as outdated");
-        steps::apply_as_user(
-            environment,
-            &flavor::render(environment, shape, Flavor::Default, variables).await?,
-        )
-        .await?;
-        why = user.run(environment, WATCH).await?;
+    let mut objects = shape.objects()?;
+    steps::apply_as_user(environment, &objects).await?;
+    let why = user.run(environment, WATCH).await?;
+    ensure!(!why.contains("OUTDATED"), "new machines count as outdated");
+    for config in edit::kubeadm_configs(&mut objects) {
+        config["ntp"] = json!({"enabled": true, "servers": ["127.0.0.123"]});
     }
+    steps::apply_as_user(environment, &objects).await?;
+    let why = user.run(environment, WATCH).await?;
     ensure!(!why.contains("as desired"), "the worker lacks the setting");
     let (_, command) = why.split_once("Replace ").context("why names no command")?;
     let doctor = user

@@ -4,7 +4,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use environment::{Environment, cluster::Shape, kinds, steps, wait};
+use environment::{
+    Environment,
+    cluster::{Role, Shape},
+    kinds, steps, wait,
+};
 use kube::api::{ListParams, Patch, PatchParams};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -99,7 +103,7 @@ async fn remove_worker_until(
     let replicas = Patch::Merge(json!({"spec": {"replicas": shape.workers}}));
     deployments
         .patch(
-            &format!("{}-md-0", shape.name),
+            &shape.group_name(Role::Worker),
             &PatchParams::default(),
             &replicas,
         )

@@ -4,7 +4,13 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use dcs_controller::api::ANTI_AFFINITY;
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps, wait};
+use environment::{
+    Environment,
+    cluster::{Role, Shape, Source},
+    edit, kinds,
+    kubectl::Kubectl,
+    steps, wait,
+};
 use serde_json::{Value, json};
 
 /// Compute clusters of the site. The first one is in the default inventory.
@@ -27,26 +33,30 @@ pub fn add_compute_clusters(inventory: &mut Value) -> Result<()> {
 }
 
 /// Selects failure domains for the control plane, and anti-affinity for the workers.
-pub fn distribute(objects: &mut [Value]) {
-    for object in objects {
-        match object["kind"].as_str() {
-            Some("DCSCluster") => {
-                object["spec"]["failureDomains"] =
-                    COMPUTE_CLUSTERS.map(|name| json!({"name": name})).into();
-            }
-            Some("MachineDeployment") => {
-                object["spec"]["template"]["metadata"]["annotations"][ANTI_AFFINITY] =
-                    json!("true");
-            }
-            _ => {}
+pub fn distribute(objects: &mut [Value], shape: &Shape) -> Result<()> {
+    let domains = COMPUTE_CLUSTERS.map(|name| json!({"name": name})).into();
+    let workers = if shape.source == Source::Class {
+        edit::set_variable(objects, "failureDomains", domains)?;
+        edit::group(objects, Role::Worker)?
+    } else {
+        edit::first(objects, kinds::DCS_CLUSTER)?["spec"]["failureDomains"] = domains;
+        if shape.workers == 0 {
+            return Ok(());
         }
-    }
+        &mut edit::first(objects, kinds::MACHINE_DEPLOYMENT)?["spec"]["template"]
+    };
+    workers["metadata"]["annotations"][ANTI_AFFINITY] = json!("true");
+    Ok(())
 }
 
 /// Waits until each control plane machine is in another compute cluster, and each worker on another
 /// host.
 pub async fn check(environment: &Environment, shape: &Shape) -> Result<()> {
-    let rule = format!("capi-{}_{}-md-0", shape.namespace, shape.name);
+    let rule = format!(
+        "capi-{}_{}",
+        shape.namespace,
+        shape.group_name(Role::Worker)
+    );
     wait::until(TIMEOUT, async || {
         let vms = steps::vms(environment, shape).await?;
         let places = |role: &str, place: &str| -> BTreeSet<String> {

@@ -7,12 +7,12 @@ use std::{fs, time::Duration};
 use anyhow::{Context, Result, ensure};
 use environment::{
     Environment,
-    cluster::Shape,
-    flavor::DATA_PATH,
+    cluster::{Role, Shape},
+    edit::{self, DATA_PATH},
     kinds,
     kubectl::Kubectl,
     mirror::Mirror,
-    qemu::{TIMEOUT, render},
+    qemu::TIMEOUT,
     steps, vm_template, wait,
 };
 use kube::{
@@ -20,9 +20,11 @@ use kube::{
     api::{DeleteParams, ListParams},
 };
 use serde_json::{Value, json};
-use xtask::progress::Progress;
+use xtask::{fleet::name, progress::Progress};
 
-use super::{hardening, image_contents, kubernetes_tests, network_policy, pod_network};
+use super::{
+    hardening, image_contents, kubernetes_tests, network_policy, outages::in_portal, pod_network,
+};
 use crate::invariants;
 
 /// A property of a node, and a command that succeeds only on a node with that property.
@@ -88,8 +90,8 @@ const ANY_IMAGE: &[NodeCheck<'_>] = &[
 const IDENTITY: &str =
     "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub /etc/iscsi/initiatorname.iscsi";
 
-/// A worker boots the node image with UEFI and a config drive. Its disk grows, it reboots, and is
-/// replaced.
+/// A worker boots the node image with UEFI and a config drive. Its disk grows, it reboots, loses
+/// power, and is replaced.
 pub async fn node_image(
     environment: &mut Environment,
     shapes: &[Shape],
@@ -99,8 +101,7 @@ pub async fn node_image(
         let template =
             vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
         let mirror = Mirror::start(environment.network).await?;
-        let mut objects = render(environment, shape, &mirror, &template).await?;
-        worker_template(&mut objects)?["bootMediaLayout"] = json!("ConfigDrive");
+        let mut objects = with_emulated_workers(shape, &mirror, &template)?;
         set_worker_disks(&mut objects, &[DATA_PATH])?;
         let control_plane = shape.first_control_plane_node();
         let worker = shape.first_worker_node();
@@ -126,8 +127,9 @@ pub async fn node_image(
 
         expand_disk(environment, shape, &worker, &mut objects, progress).await?;
         hardening::check_node_image(environment, shape, &worker).await?;
-        reboot(environment, shape, &worker, progress).await?;
+        reboot(environment, shape, &worker, Stop::Reboot, progress).await?;
         hardening::check_shutdown(environment, shape, &worker).await?;
+        reboot(environment, shape, &worker, Stop::PowerCut, progress).await?;
         pod_network::check(
             environment,
             shape,
@@ -161,7 +163,7 @@ pub async fn node_image(
         );
         // This follows the checks of the image, because the add-on is pulled and has `kube-` in its
         // name, like the images of kubeadm.
-        network_policy::install(environment, shape).await?;
+        steps::select_add_on(environment, shape, "network-policies").await?;
         network_policy::check(
             environment,
             shape,
@@ -188,14 +190,11 @@ pub async fn plain_image(
     for shape in shapes {
         let debian = vm_template::import(environment, shape, "debian", "bios", progress).await?;
         let mirror = Mirror::start(environment.network).await?;
-        let mut objects = render(environment, shape, &mirror, &debian).await?;
-        let worker = worker_template(&mut objects)?;
+        let mut objects = with_emulated_workers(shape, &mirror, &debian)?;
         // Only disks of a pool have a bus of their own. Equal sizes leave the serial numbers to
         // distinguish them.
-        worker["vmConfig"]["dcsMachineDiskSpec"]
-            .as_array_mut()
-            .context("the worker has no disks")?
-            .truncate(1);
+        let disks = json!({"containerdGB": 0, "kubeletGB": 0});
+        edit::override_variable(&mut objects, Role::Worker, "disks", disks)?;
         set_worker_disks(&mut objects, &["/var/lib/containerd", "/var/lib/kubelet"])?;
         let worker = shape.first_worker_node();
         create(environment, shape, &objects, progress).await?;
@@ -264,6 +263,31 @@ pub async fn published(
         steps::delete_within(environment, shape, TIMEOUT, progress).await?;
     }
     Ok(())
+}
+
+/// Returns a cluster of the class whose workers have a VM template, and reach only a mirror.
+fn with_emulated_workers(shape: &Shape, mirror: &Mirror, template: &str) -> Result<Vec<Value>> {
+    let mut objects = shape.objects()?;
+    for (name, value) in [
+        (
+            "versions",
+            json!([{"kubernetes": shape.version, "vmTemplate": template}]),
+        ),
+        (
+            "boot",
+            json!({"format": name(shape.boot), "mediaLayout": "ConfigDrive"}),
+        ),
+        ("size", json!({"cpus": 2, "memoryMB": 2048})),
+        (
+            "registry",
+            json!({"name": mirror.host(), "ca": mirror.certificate}),
+        ),
+        ("timeServers", json!([shape.network.site_address()])),
+        ("sshKeys", json!([shape.variables()["DCS_SSH_KEY"]])),
+    ] {
+        edit::override_variable(&mut objects, Role::Worker, name, value)?;
+    }
+    Ok(objects)
 }
 
 /// Returns the object of a kind that belongs to the workers.
@@ -381,14 +405,22 @@ async fn expand_disk(
     Ok(())
 }
 
-/// Reboots a machine from inside, and waits until its kubelet reports the new boot.
+#[derive(Debug)]
+enum Stop {
+    Reboot,
+    /// QEMU ends, so the guest loses all that its kernel has not written yet.
+    PowerCut,
+}
+
+/// Stops and starts a machine, and waits until its kubelet reports the new boot.
 async fn reboot(
     environment: &Environment,
     shape: &Shape,
     node: &str,
+    stop: Stop,
     progress: &Progress,
 ) -> Result<()> {
-    let stage = progress.stage(format!("reboot of {node}"));
+    let stage = progress.stage(format!("{stop:?} of {node}"));
     steps::media_deleted(environment, shape).await?;
     let kubectl = Kubectl::new(environment, shape).await?;
     let get = [
@@ -398,13 +430,21 @@ async fn reboot(
         "--output=jsonpath={.status.nodeInfo.bootID}",
     ];
     let before = kubectl.run(&get, None).await?;
-    steps::run_on(
-        environment,
-        shape,
-        node,
-        "systemd-run --on-active=5 systemctl reboot",
-    )
-    .await?;
+    match stop {
+        Stop::Reboot => {
+            steps::run_on(
+                environment,
+                shape,
+                node,
+                "systemd-run --on-active=5 systemctl reboot",
+            )
+            .await?;
+        }
+        Stop::PowerCut => {
+            in_portal(environment, "power-off", &[node]).await?;
+            in_portal(environment, "power-on", &[node]).await?;
+        }
+    }
     wait::until(TIMEOUT, async || {
         // Each call of kubectl takes processor time from the guests.
         tokio::time::sleep(Duration::from_secs(5)).await;

@@ -12,6 +12,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
+use super::crashes;
 use crate::invariants;
 
 /// Timeout for the restart or the replacement of an unhealthy machine on a busy host.
@@ -23,7 +24,11 @@ pub async fn run(
     progress: &Progress,
 ) -> Result<()> {
     for shape in shapes {
+        environment
+            .crash_points
+            .arm_effects(crashes::WITHOUT_CLASS.iter().copied())?;
         steps::create(environment, shape, progress).await?;
+        environment.check_crashes_happened().await?;
         steps::apply_as_user(environment, &health_check(shape)).await?;
         let stage = progress.stage("restart of a hanging worker");
         let before = worker(environment, shape).await?;

@@ -17,7 +17,7 @@ use super::{
     chinese_names, earlier_releases, installer, manual,
     options::Options,
     permissions, placement,
-    scenario::{Endpoint, Scenario, ScenarioContext},
+    scenario::{Scenario, ScenarioContext},
     selection::select,
 };
 use crate::tally::Tally;
@@ -135,8 +135,9 @@ async fn start(
     let balancers = scenarios
         .iter()
         .flat_map(|scenario| scenario.clusters)
-        .filter(|cluster| cluster.endpoint == Endpoint::LoadBalancer)
-        .map(|cluster| cluster.shape(&version, network).balancer())
+        .map(|cluster| cluster.shape(&version, network))
+        .filter(|shape| !shape.has_virtual_address)
+        .map(|shape| shape.balancer())
         .chain([manual::balancer(network)])
         .collect();
     let mut inventory = inventory::default(&inputs.binaries).await?;
@@ -180,7 +181,6 @@ async fn run_one(
     let started = Instant::now();
     let context = ScenarioContext {
         environment,
-        clusters: scenario.clusters,
         shapes: &shapes,
         options,
         progress,

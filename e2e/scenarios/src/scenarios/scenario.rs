@@ -3,7 +3,7 @@
 use anyhow::Result;
 use environment::{
     Environment,
-    cluster::{BootFormat, NAMESPACE, Shape},
+    cluster::{BootFormat, NAMESPACE, Shape, Source},
     network::{Guests, Network},
 };
 use futures::future::LocalBoxFuture;
@@ -35,6 +35,7 @@ pub struct Cluster {
     pub boot: BootFormat,
     pub namespace: &'static str,
     pub endpoint: Endpoint,
+    pub source: Source,
 }
 
 /// What serves the address of a cluster's API server.
@@ -42,7 +43,8 @@ pub struct Cluster {
 pub enum Endpoint {
     /// A load balancer of the site.
     LoadBalancer,
-    /// The control plane machines themselves, or a program of the scenario.
+    /// The control plane machines themselves, or a program of the scenario. Memory guests cannot
+    /// run either, and get the load balancer.
     VirtualAddress,
 }
 
@@ -92,23 +94,39 @@ pub enum When {
 /// What the function of a scenario works with.
 pub struct ScenarioContext<'a> {
     pub environment: &'a mut Environment,
-    /// The clusters of the scenario.
-    pub clusters: &'a [Cluster],
-    /// The same clusters, with their names and addresses in the environment.
+    /// The clusters of the scenario, with their names and addresses in the environment.
     pub shapes: &'a [Shape],
     pub options: &'a Options,
     pub progress: &'a Progress,
 }
 
 impl Cluster {
-    /// The cluster of the published manifests.
-    pub const DEFAULT: Self = Self {
+    /// The cluster of the README. Use it unless the scenario needs one of the others.
+    pub const CLASS: Self = Self {
         index: 0,
         control_plane: 3,
         workers: 2,
         boot: BootFormat::Ignition,
+        namespace: "clusters",
+        endpoint: Endpoint::VirtualAddress,
+        source: Source::Class,
+    };
+
+    /// For a scenario that edits the objects which the class derives, or needs what it lacks.
+    pub const PLAIN: Self = Self {
         namespace: NAMESPACE,
         endpoint: Endpoint::LoadBalancer,
+        source: Source::Plain,
+        ..Self::CLASS
+    };
+
+    /// For a scenario that renders a cluster template itself. The names are the same.
+    pub const TEMPLATE: Self = Self::PLAIN;
+
+    /// For a scenario about the published manifests, or about releases that had no class.
+    pub const PUBLISHED: Self = Self {
+        source: Source::Published,
+        ..Self::PLAIN
     };
 
     /// Returns the cluster with a Kubernetes version, in the network of an environment.
@@ -121,6 +139,9 @@ impl Cluster {
             workers: self.workers,
             version: version.to_owned(),
             boot: self.boot,
+            source: self.source,
+            has_virtual_address: self.endpoint == Endpoint::VirtualAddress
+                && network.guests != Guests::Memory,
             network,
         }
     }

@@ -16,12 +16,7 @@ use dcs_adapter::{
     session::Sessions,
     vrm::Rate,
 };
-use environment::{
-    Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
-    inventory, steps, vm_template, wait,
-};
+use environment::{Environment, cluster::Shape, inventory, steps, vm_template, wait};
 use kube::ResourceExt;
 use reqwest::Method;
 use serde::Deserialize;
@@ -148,7 +143,7 @@ async fn create_cluster(
     has_share: bool,
     progress: &Progress,
 ) -> Result<Vec<Value>> {
-    let mut objects = flavor::render(environment, shape, Flavor::Default, &[]).await?;
+    let mut objects = shape.objects()?;
     if has_share {
         let secret = objects.iter_mut().find(|object| object["kind"] == "Secret");
         secret.context("no Secret")?["stringData"]["mediaShare"] =

@@ -7,7 +7,7 @@ use super::{
     air_gap, bad_input, chinese_names, class, clusterctl, crashes, debian_host, default_template,
     earlier_releases, external, first_workload, flavors, gitops, guards, in_place, installer,
     kubernetes_tests, lifecycle, lost_quorum, machine_pool, manual, mistakes, neighbours, outages,
-    outdated, qemu, recovery, remediation, rotation,
+    outdated, qemu, recovery, remediation, rotation, rough,
     scenario::{Cluster, Endpoint, Scenario, Variant, When},
     self_hosted, site_differences, takeover, teams, upgrade,
     upstream::{self, Spec},
@@ -42,7 +42,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 7,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Always), Variant::sandbox(When::Soak)],
         function: all_clusters!(crashes::at_every_effect),
@@ -59,7 +59,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 60,
             control_plane: 3,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::memory(When::InTurn).needing(&[Need::InMemoryProvider])],
         function: one_cluster!(upstream::in_memory::run),
@@ -70,7 +70,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 61,
             control_plane: 3,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Remediation.run(context)),
@@ -81,7 +81,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 62,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Adoption.run(context)),
@@ -92,7 +92,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 63,
             control_plane: 3,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Drain.run(context)),
@@ -104,7 +104,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 9,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Always)],
         function: all_clusters!(clusterctl::run),
@@ -115,7 +115,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 12,
             control_plane: 3,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Always)],
         function: all_clusters!(clusterctl::move_during_handover),
@@ -127,13 +127,13 @@ pub const SCENARIOS: &[Scenario] = &[
                 index: 80,
                 control_plane: 1,
                 workers: 0,
-                ..Cluster::DEFAULT
+                ..Cluster::PLAIN
             },
             Cluster {
                 index: 81,
                 control_plane: 1,
                 workers: 0,
-                ..Cluster::DEFAULT
+                ..Cluster::PLAIN
             },
         ],
         variants: &[Variant::memory(When::Soak)],
@@ -145,7 +145,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 82,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(chinese_names::run),
@@ -156,7 +156,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 39,
             control_plane: 3,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::Always)],
         function: one_cluster!(in_place::run),
@@ -167,7 +167,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 14,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::Always)],
         function: all_clusters!(remediation::run),
@@ -178,7 +178,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 14,
             control_plane: 3,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::NextKubernetes])],
         function: all_clusters!(upgrade::run),
@@ -190,7 +190,8 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "air-gap",
-            ..Cluster::DEFAULT
+            endpoint: Endpoint::LoadBalancer,
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[
             Need::AddOns,
@@ -205,7 +206,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 4,
             control_plane: 1,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[
             Variant::memory(When::Always),
@@ -219,7 +220,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 16,
             control_plane: 1,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::InTurn).needing(&[Need::Flux])],
         function: one_cluster!(gitops::run),
@@ -231,19 +232,19 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "cpaas-system-deleted",
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::Always)],
         function: one_cluster!(mistakes::run),
     },
     Scenario {
-        name: "three and two with Ignition: idle, use, conformance, repair and restore of real \
-               nodes",
+        name: "the README's cluster: idle, use, conformance, and a power cut, repair and restore \
+               of real nodes",
         clusters: &[Cluster {
             index: 1,
             control_plane: 3,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[
             Variant::memory(When::Always),
@@ -252,21 +253,21 @@ pub const SCENARIOS: &[Scenario] = &[
         function: |context| Box::pin(lifecycle::conformance(context)),
     },
     Scenario {
-        name: "three and two with cloud-init, and one control plane machine in another namespace",
+        name: "the published manifests with cloud-init, and with Ignition in another namespace",
         clusters: &[
             Cluster {
                 index: 2,
                 control_plane: 3,
                 workers: 2,
                 boot: BootFormat::CloudConfig,
-                ..Cluster::DEFAULT
+                ..Cluster::PUBLISHED
             },
             Cluster {
                 index: 3,
                 control_plane: 1,
                 workers: 0,
                 namespace: "cpaas-system-1",
-                ..Cluster::DEFAULT
+                ..Cluster::PUBLISHED
             },
         ],
         variants: &[
@@ -283,27 +284,27 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 boot: BootFormat::CloudConfig,
-                ..Cluster::DEFAULT
+                ..Cluster::TEMPLATE
             },
             Cluster {
                 index: 21,
                 control_plane: 3,
                 workers: 1,
-                ..Cluster::DEFAULT
+                ..Cluster::TEMPLATE
             },
             Cluster {
                 index: 22,
                 control_plane: 1,
                 workers: 1,
                 namespace: "cpaas-system-2",
-                ..Cluster::DEFAULT
+                ..Cluster::TEMPLATE
             },
             Cluster {
                 index: 23,
                 control_plane: 1,
                 workers: 1,
                 namespace: "cpaas-system-3",
-                ..Cluster::DEFAULT
+                ..Cluster::TEMPLATE
             },
         ],
         variants: &[Variant::memory(When::Always)],
@@ -316,7 +317,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             boot: BootFormat::CloudConfig,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::InTurn)],
         function: all_clusters!(lifecycle::run),
@@ -327,7 +328,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 24,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::sandbox(When::Always)],
         function: all_clusters!(default_template::run),
@@ -338,7 +339,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 33,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Always)],
         function: one_cluster!(rotation::of_etcd_authority),
@@ -349,7 +350,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 13,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::PUBLISHED
         }],
         variants: &[
             Variant::memory(When::Always),
@@ -363,7 +364,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 40,
             control_plane: 1,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::Always)],
         function: one_cluster!(machine_pool::run),
@@ -374,7 +375,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 41,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::sandbox(When::InTurn)],
         function: one_cluster!(external::etcd),
@@ -385,7 +386,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 42,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::sandbox(When::InTurn)],
         function: one_cluster!(external::certificate_authority),
@@ -396,7 +397,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 44,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Quick)],
         function: all_clusters!(lifecycle::run),
@@ -407,7 +408,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 6,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[
             Variant::memory(When::Always),
@@ -421,7 +422,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 5,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[
             Variant::memory(When::Always),
@@ -430,12 +431,12 @@ pub const SCENARIOS: &[Scenario] = &[
         function: all_clusters!(bad_input::run),
     },
     Scenario {
-        name: "QEMU: a worker with the node image joins, reboots and is replaced",
+        name: "QEMU: a worker with the node image joins, reboots, loses power and is replaced",
         clusters: &[Cluster {
             index: 25,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[
             Need::AddOns,
@@ -450,7 +451,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 68,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::DebianHost])],
         function: one_cluster!(debian_host::run),
@@ -462,7 +463,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             boot: BootFormat::CloudConfig,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::PlainImage])],
         function: all_clusters!(qemu::plain_image),
@@ -473,7 +474,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 27,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::PUBLISHED
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::NodeImage])],
         function: all_clusters!(qemu::published),
@@ -484,7 +485,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 31,
             control_plane: 1,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::NodeImage])],
         function: one_cluster!(recovery::on_node_image),
@@ -496,14 +497,14 @@ pub const SCENARIOS: &[Scenario] = &[
                 index: 10,
                 control_plane: 1,
                 workers: 1,
-                ..Cluster::DEFAULT
+                ..Cluster::PUBLISHED
             },
             Cluster {
                 index: 11,
                 control_plane: 1,
                 workers: 1,
                 namespace: "cpaas-system-1",
-                ..Cluster::DEFAULT
+                ..Cluster::PUBLISHED
             },
         ],
         variants: &[Variant::sandbox(When::Soak).needing(&[
@@ -521,28 +522,28 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
-                ..Cluster::DEFAULT
+                ..Cluster::CLASS
             },
             Cluster {
                 index: 75,
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
-                ..Cluster::DEFAULT
+                ..Cluster::CLASS
             },
             Cluster {
                 index: 76,
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
-                ..Cluster::DEFAULT
+                ..Cluster::CLASS
             },
             Cluster {
                 index: 77,
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
-                ..Cluster::DEFAULT
+                ..Cluster::CLASS
             },
         ],
         variants: &[Variant::memory(When::Soak)],
@@ -556,21 +557,21 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 3,
                 workers: 2,
                 namespace: "examples",
-                ..Cluster::DEFAULT
+                ..Cluster::CLASS
             },
             Cluster {
                 index: 84,
                 control_plane: 3,
                 workers: 2,
                 namespace: "examples",
-                ..Cluster::DEFAULT
+                ..Cluster::CLASS
             },
             Cluster {
                 index: 85,
                 control_plane: 3,
                 workers: 2,
                 namespace: "shop",
-                ..Cluster::DEFAULT
+                ..Cluster::CLASS
             },
         ],
         variants: &[Variant::memory(When::InTurn)],
@@ -583,7 +584,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "earlier",
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::memory(When::InTurn), Variant::sandbox(When::Soak)],
         function: one_cluster!(class::earlier::run),
@@ -595,7 +596,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "outdated",
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(outdated::run),
@@ -607,8 +608,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "edits",
-            endpoint: Endpoint::VirtualAddress,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns, Need::NextKubernetes])],
         function: one_cluster!(class::edits::run),
@@ -637,7 +637,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "monitored",
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::Servers, Need::StateMetrics])],
         function: one_cluster!(neighbours::monitoring::run),
@@ -649,7 +649,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "argo",
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::Servers, Need::ArgoCd])],
         function: one_cluster!(neighbours::argo_cd::run),
@@ -661,7 +661,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "operated",
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::Operator])],
         function: one_cluster!(neighbours::operator::run),
@@ -673,8 +673,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 3,
             workers: 1,
             namespace: "haproxy",
-            endpoint: Endpoint::VirtualAddress,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Servers])],
         function: one_cluster!(neighbours::haproxy::run),
@@ -686,7 +685,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 3,
             workers: 1,
             namespace: "arm64",
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::Arm64])],
         function: one_cluster!(neighbours::arm64::run),
@@ -697,7 +696,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 66,
             control_plane: 1,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::TEMPLATE
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns])],
         function: one_cluster!(first_workload::run),
@@ -708,11 +707,20 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 15,
             control_plane: 3,
             workers: 0,
-            endpoint: Endpoint::VirtualAddress,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
-        variants: &[Variant::sandbox(When::InTurn)],
-        function: all_clusters!(virtual_address::run),
+        variants: &[Variant::sandbox(When::Soak)],
+        function: one_cluster!(virtual_address::run),
+    },
+    Scenario {
+        name: "real nodes recover from seeded power cuts, crashes and full disks",
+        clusters: &[Cluster {
+            index: 94,
+            namespace: "rough",
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns])],
+        function: one_cluster!(rough::run),
     },
     Scenario {
         name: "the providers of the last release are upgraded",
@@ -720,7 +728,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 18,
             control_plane: 3,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::PUBLISHED
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::EarlierReleases])],
         function: one_cluster!(earlier_releases::all_at_once),
@@ -731,7 +739,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 45,
             control_plane: 3,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::PUBLISHED
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::EarlierReleases])],
         function: one_cluster!(earlier_releases::one_at_a_time),
@@ -742,7 +750,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 46,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::PUBLISHED
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::EarlierReleases])],
         function: one_cluster!(earlier_releases::with_operations),
@@ -755,14 +763,14 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 2,
                 namespace: "team-0",
-                ..Cluster::DEFAULT
+                ..Cluster::PLAIN
             },
             Cluster {
                 index: 57,
                 control_plane: 0,
                 workers: 0,
                 namespace: "team-1",
-                ..Cluster::DEFAULT
+                ..Cluster::PLAIN
             },
         ],
         variants: &[Variant::memory(When::InTurn)],
@@ -774,7 +782,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 59,
             control_plane: 3,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::PUBLISHED
         }],
         variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(lifecycle::stays_available),
@@ -785,7 +793,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 28,
             control_plane: 3,
             workers: 0,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(lost_quorum::run),
@@ -796,7 +804,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 43,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::KubernetesTests])],
         function: one_cluster!(rotation::year::run),
@@ -807,7 +815,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 70,
             control_plane: 1,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::KubernetesTests])],
         function: one_cluster!(kubernetes_tests::run),
@@ -819,7 +827,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             boot: BootFormat::CloudConfig,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::Minio])],
         function: one_cluster!(recovery::with_crashes),
@@ -830,7 +838,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 32,
             control_plane: 1,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup])],
         function: one_cluster!(recovery::with_obstacles),
@@ -841,7 +849,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 30,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::InTurn).needing(&[Need::Backup, Need::Minio])],
         function: one_cluster!(recovery::take_over),
@@ -852,7 +860,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 51,
             control_plane: 3,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(outages::follow_runbooks),
@@ -863,7 +871,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 52,
             control_plane: 1,
             workers: 2,
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(outages::name_faults),
@@ -875,7 +883,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 3,
             workers: 1,
             namespace: "guards-teams",
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(guards::teams),
@@ -887,7 +895,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "guards-outages",
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(guards::outages),
@@ -899,7 +907,7 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 3,
             workers: 2,
             namespace: "guards-soak",
-            ..Cluster::DEFAULT
+            ..Cluster::PLAIN
         }],
         variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(guards::soak),
@@ -910,7 +918,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 53,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::InTurn).needing(&[Need::Backup])],
         function: one_cluster!(recovery::rehearse),
@@ -921,7 +929,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 37,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::InTurn)],
         function: one_cluster!(rotation::moved_and_aborted),
@@ -932,7 +940,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 34,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup])],
         function: one_cluster!(rotation::of_everything),
@@ -944,10 +952,11 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 3,
             workers: 0,
             boot: BootFormat::CloudConfig,
-            ..Cluster::DEFAULT
+            endpoint: Endpoint::LoadBalancer,
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak)],
-        function: |context| Box::pin(rotation::rollout(context)),
+        function: one_cluster!(rotation::rollout),
     },
     Scenario {
         name: "no write fails in a rollout with a virtual address",
@@ -955,11 +964,10 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 36,
             control_plane: 1,
             workers: 0,
-            endpoint: Endpoint::VirtualAddress,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::InTurn)],
-        function: |context| Box::pin(rotation::rollout(context)),
+        function: one_cluster!(rotation::rollout),
     },
     Scenario {
         name: "no write fails when three share a virtual address",
@@ -967,11 +975,10 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 38,
             control_plane: 3,
             workers: 0,
-            endpoint: Endpoint::VirtualAddress,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak)],
-        function: |context| Box::pin(rotation::rollout(context)),
+        function: one_cluster!(rotation::rollout),
     },
     Scenario {
         name: "killed at one effect per cluster: part 1 of 3",
@@ -979,7 +986,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 47,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(crashes::at_every_third_point::<0>),
@@ -990,7 +997,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 48,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(crashes::at_every_third_point::<1>),
@@ -1001,7 +1008,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 49,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak)],
         function: one_cluster!(crashes::at_every_third_point::<2>),
@@ -1012,7 +1019,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 8,
             control_plane: 1,
             workers: 1,
-            ..Cluster::DEFAULT
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak)],
         function: one_cluster!(crashes::at_slow_effects),

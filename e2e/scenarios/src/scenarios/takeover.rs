@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use environment::{
-    Environment, cluster::Shape, flavor, kinds, process, providers::DCS, steps, wait,
-};
+use environment::{Environment, cluster::Shape, edit, kinds, process, providers::DCS, steps, wait};
 use kube::{
     ResourceExt,
     api::{ListParams, Patch, PatchParams},
@@ -180,7 +178,7 @@ async fn restore_published_state(environment: &Environment, shape: &Shape) -> Re
 /// asks.
 async fn store_encryption_key(environment: &Environment, shape: &Shape) -> Result<()> {
     let mut objects = shape.objects()?;
-    let mut files = flavor::kubeadm_configs(&mut objects)
+    let mut files = edit::kubeadm_configs(&mut objects)
         .filter_map(|config| config["files"].as_array())
         .flatten();
     let file = files.find(|file| file["path"] == "/etc/kubernetes/encryption-provider.conf");

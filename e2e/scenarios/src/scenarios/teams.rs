@@ -5,7 +5,13 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_api::labels::CLUSTER_NAME;
-use environment::{Environment, cluster::Shape, manifests, process, providers::DCS, steps, wait};
+use environment::{
+    Environment,
+    cluster::{Role, Shape},
+    edit, manifests, process,
+    providers::DCS,
+    steps, wait,
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -48,6 +54,7 @@ pub async fn run(
     )
     .await?;
     let mut objects = first.objects()?;
+    edit::add_data_disks(&mut objects, first, Role::Worker)?;
     objects.retain(|object| object["kind"] != "Namespace");
     steps::apply_as_user(environment, &objects).await?;
     owner
@@ -495,7 +502,7 @@ impl Team {
 
     async fn set_workers(&mut self, workers: u32) -> Result<()> {
         self.shape.workers = workers;
-        let deployment = format!("machinedeployment/{}-md-0", self.shape.name);
+        let deployment = format!("machinedeployment/{}-workers", self.shape.name);
         self.run(
             &["scale", &deployment, &format!("--replicas={workers}")],
             &[],

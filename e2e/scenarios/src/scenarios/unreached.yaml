@@ -5,7 +5,7 @@ assume-off: a recovery; crashed with --soak
 begin-update: an update in place; crashed in its own scenario
 cluster-address-pool: a cluster with addresses for Services
 cluster-delete-rule: a rule needs two control plane machines
-cluster-endpoint: the manifests set the endpoint
+cluster-endpoint: the DCSCluster has its endpoint from the start
 cluster-put-rule: a rule needs two control plane machines
 cluster-record-rule: a rule needs two control plane machines
 cluster-record-silence: an account that is locked
@@ -73,6 +73,7 @@ own-data-secret: a data Secret without owner reference
 own-restore: a recovery; crashed with --soak
 own-rotation: a rotation, whose scenario crashes it
 own-secret: Secrets that a user created
+own-template: a cluster without a class; crashed in the scenario of the hanging worker
 pool-drop-claims: a machine whose finalizer was removed
 pool-record-claims.after: a crash at a machine's effect may end the process while the pool is written
 pool-release-retained: a VM that is kept
@@ -95,6 +96,7 @@ repair-quorum: a recovery; crashed with --soak
 replace-data-secret: a data Secret that was deleted
 request-snapshot: a rotation; crashed with --soak
 request-update: an update in place; crashed in its own scenario
+reset-add-ons: a recovery; crashed with --soak
 restore-authorities: a recovery; crashed with --soak
 rewrite-object: a rotation; crashed with --soak
 roll-workers: a rotation; crashed with --soak

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use environment::{
-    Environment, cluster::Shape, kubectl, management, process, steps, versions, wait,
+    Environment,
+    cluster::{Role, Shape},
+    kubectl, management, process, steps, versions, wait,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, Client};
@@ -14,10 +16,7 @@ use tokio::process::Command;
 use xtask::{progress::Progress, toolchain};
 
 use super::{clusterctl, workload};
-use crate::{
-    fleet::{self, Role},
-    invariants,
-};
+use crate::{fleet, invariants};
 
 /// Timeout for the creation of the cluster, and for the upgrade of each role.
 const TIMEOUT: Duration = Duration::from_secs(1200);
@@ -27,8 +26,8 @@ const OUTAGE: Duration = Duration::from_secs(30);
 /// Object whose data must survive.
 const KEPT: &str = "kept";
 /// Commands that write the name of a machine to its persistent disk, and compare it.
-const WRITE: &str = "mountpoint /var/cpaas && hostname >/var/cpaas/owner";
-const COMPARE: &str = "mountpoint /var/cpaas && hostname | diff - /var/cpaas/owner";
+const WRITE: &str = "mountpoint /var/data && hostname >/var/data/owner";
+const COMPARE: &str = "mountpoint /var/data && hostname | diff - /var/data/owner";
 
 /// Returns the version of the etcd that comes with it.
 fn etcd_version() -> Result<String> {
@@ -130,7 +129,7 @@ async fn upgrade(environment: &mut Environment, shape: &Shape, progress: &Progre
     .await?;
     let object = [
         format!("--namespace={}", shape.namespace),
-        format!("kubeadmcontrolplane/{}-kcp", shape.name),
+        format!("kubeadmcontrolplane/{}-control-plane", shape.name),
     ];
     wait::until(TIMEOUT, async || {
         environment.check_processes()?;

@@ -2,85 +2,131 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use environment::{Environment, cluster::Shape, kubectl, steps, wait};
-use reqwest::Method;
-use serde_json::json;
+use anyhow::{Result, ensure};
+use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps, wait};
 use xtask::progress::Progress;
 
+use super::{
+    nodes,
+    outages::{in_portal, is_done, why},
+    user::User,
+};
 use crate::invariants;
 
 /// keepalived on another machine waits four seconds for the one that has the address.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const FAILOVER: Duration = Duration::from_secs(30);
+/// Timeout for the boot of all machines, and for their pods.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// The pod of the DCS provider 0.3 and earlier, which keeps its PID files.
+const RELEASED_POD: &str = include_str!("../../manifests/released/keepalived.yaml");
 
-/// Creates clusters with a virtual address, and powers off the machine that has it.
-pub async fn run(
-    environment: &mut Environment,
-    shapes: &[Shape],
-    progress: &Progress,
-) -> Result<()> {
-    for shape in shapes {
-        let mut objects = shape.objects()?;
-        let cluster = objects
-            .iter_mut()
-            .find(|object| object["kind"] == "DCSCluster")
-            .context("no DCSCluster")?;
-        let balancer = &mut cluster["spec"]["controlPlaneLoadBalancer"];
-        balancer["type"] = json!("internal");
-        balancer["vrid"] = json!(shape.index);
-        balancer["image"] = json!("registry.k8s.io/keepalived:2.2.7");
-        steps::apply_as_user(environment, &objects).await?;
-        steps::available(environment, shape, progress).await?;
-        steps::nodes_ready(environment, shape, progress).await?;
-        invariants::hold(environment, shape).await?;
+/// The address leaves a machine that loses power. With the pod of earlier releases, that machine
+/// returns without keepalived, which is reported. After a power cut, the runbook repairs all.
+pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    steps::create(environment, shape, progress).await?;
+    let mut user = User::new(environment, shape, progress)?;
+    user.run(
+        environment,
+        "{ kubectl basalt doctor || true; } | grep '^OK *power-cut'",
+    )
+    .await?;
+    install_released_pod(environment, shape).await?;
 
-        let stage = progress.stage("powering off the machine with the virtual address");
-        let kubeconfig = steps::kubeconfig(environment, shape).await?;
-        let before = holders(environment, shape).await?;
-        let [first] = before.as_slice() else {
-            anyhow::bail!("the machines {before:?} have the address")
-        };
-        environment
-            .site
-            .request(Method::POST, &format!("vms/{first}/power-off"), &json!({}))
-            .await?;
-        let after = wait::until(TIMEOUT, async || {
-            let after = holders(environment, shape).await?;
-            let call = ["get", "--raw=/readyz", "--request-timeout=2s"];
-            let response = kubectl::run(environment, &kubeconfig, &call, None).await;
-            let has_moved = after.len() == 1 && after != before && response.is_ok();
-            Ok(if has_moved {
-                Ok(after)
-            } else {
-                Err(format!("{after:?} have the address: {response:?}"))
-            })
-        })
-        .await?;
-        stage.done(format!("{first} → {}", after.join(", ")));
-        steps::delete(environment, shape, progress).await?;
+    let stage = progress.stage("powering off the machine with the virtual address");
+    let first = served(environment, shape, TIMEOUT).await?;
+    in_portal(environment, "power-off", &[&first]).await?;
+    let second = served(environment, shape, FAILOVER).await?;
+    stage.done(format!("{first} → {second}"));
+    in_portal(environment, "power-on", &[&first]).await?;
+    let fails = "grep 'daemon is already running' /var/log/containers/keepalived-*";
+    wait::until_ok(TIMEOUT, async || {
+        steps::run_on(environment, shape, &first, fails).await
+    })
+    .await?;
+    why(environment, shape, progress, |why| {
+        why.contains("keepalived does not run")
+    })
+    .await?;
+    served(environment, shape, FAILOVER).await?;
+
+    cut_power(environment, shape).await?;
+    why(environment, shape, progress, |why| {
+        why.contains("Lost virtual address")
+    })
+    .await?;
+    ensure!(
+        holders(environment, shape).await?.is_empty(),
+        "the released pod has started"
+    );
+    user.values
+        .push(("10.0.1.11", shape.control_plane_addresses()[0].to_string()));
+    user.run(
+        environment,
+        &format!("clusterctl get kubeconfig {0} > {0}.kubeconfig", shape.name),
+    )
+    .await?;
+    user.follow(environment, "repair-keepalived").await?;
+    served(environment, shape, TIMEOUT).await?;
+    why(environment, shape, progress, is_done).await?;
+
+    // The repair lasts.
+    survives_power_cut(environment, shape, progress).await?;
+    invariants::hold(environment, shape).await?;
+    steps::delete(environment, shape, progress).await
+}
+
+async fn install_released_pod(environment: &Environment, shape: &Shape) -> Result<()> {
+    let pod = RELEASED_POD.replace("@IMAGE@", "registry.invalid/basalt-keepalived:v0.3.0");
+    let script = format!(
+        "echo '{pod}' > /etc/kubernetes/manifests/keepalived.yaml
+         timeout 60 sh -c 'until ls /var/lib/kubelet/pods/*/volumes/*/run/vrrp.pid; do sleep 1; done'"
+    );
+    for node in nodes::names(environment, shape).await? {
+        steps::run_on(environment, shape, &node, &script).await?;
     }
     Ok(())
 }
 
-/// Returns the running VMs that have the address of the API server.
+/// Switches all VMs off and on. The address and all pods must return without help.
+pub async fn survives_power_cut(
+    environment: &Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    let stage = progress.stage("the address after a power cut");
+    cut_power(environment, shape).await?;
+    stage.done(served(environment, shape, TIMEOUT).await?);
+    let stage = progress.stage("the pods after a power cut");
+    wait::until_ok(TIMEOUT, async || {
+        nodes::check_pods(environment, shape).await
+    })
+    .await?;
+    why(environment, shape, progress, is_done).await?;
+    stage.done("");
+    Ok(())
+}
+
+async fn cut_power(environment: &Environment, shape: &Shape) -> Result<()> {
+    let vms = nodes::names(environment, shape).await?;
+    in_portal(environment, "power-off", &vms).await?;
+    in_portal(environment, "power-on", &vms).await
+}
+
+/// Waits until exactly one machine has the address and answers there. Returns its name.
+pub async fn served(environment: &Environment, shape: &Shape, timeout: Duration) -> Result<String> {
+    let kubectl = Kubectl::new(environment, shape).await?;
+    wait::until_ok(timeout, async || {
+        kubectl
+            .run(&["get", "--raw=/readyz", "--request-timeout=3s"], None)
+            .await?;
+        let mut holders = holders(environment, shape).await?;
+        ensure!(holders.len() == 1, "{holders:?} have the address");
+        Ok(holders.remove(0))
+    })
+    .await
+}
+
 async fn holders(environment: &Environment, shape: &Shape) -> Result<Vec<String>> {
-    let mut found = Vec::new();
-    for vm in steps::vms(environment, shape).await? {
-        let id = vm["id"].as_str().unwrap_or_default();
-        let show = [
-            "ip",
-            "-oneline",
-            "address",
-            "show",
-            "to",
-            &shape.endpoint().to_string(),
-        ];
-        if steps::run_in_guest(environment, id, &show)
-            .await
-            .is_ok_and(|text| !text.trim().is_empty())
-        {
-            found.push(id.to_owned());
-        }
-    }
-    Ok(found)
+    let has_address = format!("ip -oneline address show to {} | grep .", shape.endpoint());
+    nodes::on_which(environment, shape, &has_address).await
 }

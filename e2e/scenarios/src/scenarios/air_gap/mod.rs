@@ -63,7 +63,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         check_pushed(environment, &user, image).await?;
     }
 
-    let mut site = example::prerequisites(environment, shape)?;
+    let mut site = example::prerequisites(shape)?;
     site.retain(|object| object["kind"] == "Namespace" || object["kind"] == "Secret");
     steps::apply_as_user(environment, &site).await?;
     user.follow(environment, "secret generic registry-login")

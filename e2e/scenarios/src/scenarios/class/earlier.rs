@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use environment::{
     Environment,
     cluster::Shape,
-    example,
+    edit, example,
     flavor::{self, Flavor},
     manifests,
     mirror::Mirror,
@@ -37,7 +37,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         .find(|object| object["metadata"]["name"] == format!("{name}-worker-pool"));
     let entries = &mut pool.context("no pool of workers")?["spec"]["pool"];
     *entries = json!([entries[0]]);
-    entries[0]["persistentDisk"] = json!([flavor::data_disk()]);
+    entries[0]["persistentDisk"] = json!([edit::data_disk()]);
     fs::write(&file.path, manifests::list(&objects))?;
     file.apply(0).await?;
     let volumes = "get dcsiphostnamepools --output jsonpath={..volumeUrn}{..phase}";
@@ -66,7 +66,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         .await?;
     let plan = file.change().await?;
     ensure!(
-        plan["groups"][1]["keptDisks"] == json!([flavor::DATA_PATH]),
+        plan["groups"][1]["keptDisks"] == json!([edit::DATA_PATH]),
         "the plan is {plan}"
     );
     let after = file.expect(volumes, 0).await?;

@@ -92,7 +92,7 @@ async fn of_team<'a>(
     progress: &'a Progress,
 ) -> Result<ClusterFile<'a>> {
     let mut file = ClusterFile::new(environment, shape, progress).await?;
-    let mut objects = example::prerequisites(environment, shape)?;
+    let mut objects = example::prerequisites(shape)?;
     identity::move_to_identity(&mut objects, &shape.namespace)?;
     objects[0]["metadata"]["name"] = json!("blue");
     objects.extend(

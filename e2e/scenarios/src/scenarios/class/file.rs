@@ -38,7 +38,7 @@ impl<'a> ClusterFile<'a> {
         shape: &'a Shape,
         progress: &'a Progress,
     ) -> Result<Self> {
-        let objects = example::prerequisites(environment, shape)?;
+        let objects = example::prerequisites(shape)?;
         steps::apply_as_user(environment, &objects).await?;
         let secret = objects
             .iter()

@@ -38,7 +38,7 @@ pub async fn run(
         files.push(ClusterFile::new(environment, shape, progress).await?);
     }
     let first = &shapes[0];
-    let mut logins = example::prerequisites(environment, first)?;
+    let mut logins = example::prerequisites(first)?;
     logins.retain(|object| object["kind"] == "Secret");
     logins[0]["metadata"]["name"] = json!("other-login");
     logins[0]["stringData"]["auth"] = json!("YTpi");

@@ -1,24 +1,18 @@
-//! The real Flux manages a cluster of the default template, with `force`, `prune` and `wait`.
+//! The real Flux manages a cluster without a class, with `force`, `prune` and `wait`.
 
 mod flux;
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use dcs_controller::records::requests::RELEASE_ENTRIES;
-use environment::{
-    Environment,
-    cluster::Shape,
-    example,
-    flavor::{self, Flavor},
-    kinds, steps, tree, versions, wait,
-};
+use environment::{Environment, cluster::Shape, edit, example, kinds, steps, tree, versions, wait};
 use kube::{
     ResourceExt,
     api::{Patch, PatchParams},
 };
 use serde_json::{Value, json};
-use xtask::{progress::Progress, repository::CLASS_FILE};
+use xtask::{progress::Progress, repository::CLASS};
 
 use self::flux::Flux;
 use crate::invariants;
@@ -35,13 +29,12 @@ struct Typo {
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let mut shape = shape.clone();
-    let mut objects = flavor::render(environment, &shape, Flavor::Default, &[]).await?;
+    let mut objects = shape.objects()?;
     steps::apply_as_user(environment, &[objects.remove(0)]).await?;
     let flux = Flux::start(environment, progress).await?;
 
     let stage = progress.stage("Flux: the class, which the next commit prunes");
-    let class = fs::read_to_string(environment.dir.join("releases").join(CLASS_FILE))?;
-    let revision = flux.commit(&example::in_namespace(&class, &shape)?).await?;
+    let revision = flux.commit(&example::in_namespace(CLASS, &shape)?).await?;
     stage.done(flux.wait(&revision, true).await?);
 
     let stage = progress.stage("Flux: create");
@@ -50,16 +43,9 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
 
     let stage = progress.stage("Flux: upgrade");
     shape.version = versions::patch_after(&shape.version)?;
-    let image = format!("basalt-node-{}", shape.version);
-    let mut objects = flavor::render(
-        environment,
-        &shape,
-        Flavor::Default,
-        &[("DCS_VM_TEMPLATE", &image)],
-    )
-    .await?;
+    let mut objects = shape.objects()?;
     objects.remove(0);
-    rename_templates(&mut objects, &shape.version);
+    upgrade_templates(&mut objects, &shape.version);
     let revision = flux.commit(&objects).await?;
     stage.done(applied(environment, &shape, &flux, &revision).await?);
 
@@ -91,7 +77,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     {
         let stage = progress.stage(format!("Flux: typo in the {kind}"));
         let mut wrong = objects.clone();
-        *find(&mut wrong, kind, &name)?
+        *edit::find(&mut wrong, kind, &name)?
             .pointer_mut(pointer)
             .context("the field is missing")? = value;
         let failure = flux.wait(&flux.commit(&wrong).await?, false).await?;
@@ -130,10 +116,13 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     steps::delete(environment, &shape, progress).await
 }
 
-/// Gives the machine templates new names. Flux applies them after their users, which would clone
-/// the old content.
-fn rename_templates(objects: &mut [Value], suffix: &str) {
+/// Gives the machine templates the VM template of a version, and new names. Flux applies them after
+/// their users, which would clone the old content.
+fn upgrade_templates(objects: &mut [Value], version: &str) {
     for object in objects {
+        if let Some(image) = object.pointer_mut("/spec/template/spec/vmTemplateName") {
+            *image = json!(format!("basalt-node-{version}"));
+        }
         let pointer = match object["kind"].as_str() {
             Some("DCSMachineTemplate") => "/metadata/name",
             Some("KubeadmControlPlane") => "/spec/machineTemplate/spec/infrastructureRef/name",
@@ -141,7 +130,7 @@ fn rename_templates(objects: &mut [Value], suffix: &str) {
             _ => continue,
         };
         if let Some(Value::String(name)) = object.pointer_mut(pointer) {
-            *name = format!("{name}-{suffix}");
+            *name = format!("{name}-{version}");
         }
     }
 }
@@ -185,7 +174,7 @@ async fn scale_down(
         .get(&workers[1].spec.infrastructure_ref.name)
         .await?;
     let ip = &kept.data["status"]["networkConfig"]["ip"];
-    let pool = find(
+    let pool = edit::find(
         objects,
         kinds::POOL.name,
         &format!("{}-worker-pool", shape.name),
@@ -196,19 +185,12 @@ async fn scale_down(
         .retain(|entry| entry["ip"] == *ip);
     pool["metadata"]["annotations"] = json!({RELEASE_ENTRIES: ip});
     shape.workers = 1;
-    find(
+    edit::find(
         objects,
         "MachineDeployment",
         &format!("{}-workers", shape.name),
     )?["spec"]["replicas"] = json!(1);
     Ok(())
-}
-
-fn find<'a>(objects: &'a mut [Value], kind: &str, name: &str) -> Result<&'a mut Value> {
-    let found = objects
-        .iter_mut()
-        .find(|object| object["kind"] == kind && object["metadata"]["name"] == name);
-    found.with_context(|| format!("there is no {kind} {name}"))
 }
 
 /// Returns name, generation, deletion time and request of the objects of a cluster by their UIDs.

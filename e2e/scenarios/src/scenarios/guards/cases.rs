@@ -142,7 +142,7 @@ async fn foreign_volume(world: &mut World<'_>) -> Result<()> {
 }
 
 async fn disk_moves_to_pool(world: &mut World<'_>) -> Result<()> {
-    let template = "dcsmachinetemplate/NAME-workers";
+    let template = "dcsmachinetemplate/NAME-worker-template";
     let mut spec = world.get(template).await?["spec"].take();
     let disks = spec["template"]["spec"]["vmConfig"]["dcsMachineDiskSpec"].as_array_mut();
     let disk = disks

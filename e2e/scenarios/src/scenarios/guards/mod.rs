@@ -5,17 +5,15 @@ mod disturbances;
 mod operator;
 mod world;
 
-use std::{
-    env,
-    time::{Duration, Instant},
-};
+use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use environment::{Environment, cluster::Shape};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use xtask::progress::Progress;
 
 use self::{cases::Case, disturbances::Disturbance, world::World};
+use super::seeds;
 
 /// Runs the cases that take seconds.
 pub async fn teams(
@@ -44,16 +42,7 @@ async fn run_cases(
     progress: &Progress,
 ) -> Result<()> {
     let mut failed = Vec::new();
-    let only = env::var("BASALT_CASE").ok();
-    let selected: Vec<_> = cases
-        .iter()
-        .filter(|case| {
-            only.as_ref()
-                .is_none_or(|only| only.contains(&format!("{case:?}")))
-        })
-        .collect();
-    ensure!(!selected.is_empty(), "BASALT_CASE names none of {cases:?}");
-    for case in selected {
+    for case in seeds::cases(cases)? {
         let stage = progress.stage(format!("{case:?}"));
         let shape = Shape {
             control_plane: case.control_plane(),
@@ -82,16 +71,8 @@ async fn run_cases(
 /// Disturbs a cluster in rounds. Each round has its own seed, and draws the same events again when
 /// `BASALT_SEED` begins with it. The timing of the controllers differs from run to run.
 pub async fn soak(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let setting = |name, default: u64| {
-        env::var(name)
-            .map_or(Ok(default), |text| text.parse())
-            .with_context(|| format!("{name} must be a number"))
-    };
-    let mut seed = setting(
-        "BASALT_SEED",
-        jiff::Timestamp::now().as_second().unsigned_abs(),
-    )?;
-    let end = Instant::now() + Duration::from_secs(60 * setting("BASALT_MINUTES", 60)?);
+    let mut seed = seeds::first()?;
+    let end = Instant::now() + seeds::duration()?;
     let mut failed = Vec::new();
     loop {
         let mut world = World::create(environment, shape.clone(), progress).await?;

@@ -4,12 +4,7 @@ use std::{collections::BTreeSet, mem, slice, time::Duration};
 
 use anyhow::{Context, Result};
 use cluster_api::v1beta2::Machine;
-use environment::{
-    Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
-    process, steps, wait,
-};
+use environment::{Environment, cluster::Shape, edit, kinds, process, steps, wait};
 use kube::ResourceExt;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -18,7 +13,7 @@ use xtask::{fleet::Managers, progress::Progress};
 use crate::{
     invariants,
     scenarios::{
-        clusterctl::persistent_volumes,
+        clusterctl::{persistent_volumes, with_persistent_disks},
         identity,
         outages::{repair_site, text},
     },
@@ -67,17 +62,9 @@ impl<'a> World<'a> {
         shape: Shape,
         progress: &'a Progress,
     ) -> Result<Self> {
-        let variables = [
-            ("DCS_IDENTITY", shape.namespace.as_str()),
-            ("DCS_CONTROL_PLANE_HA", "true"),
-        ];
-        let mut objects =
-            flavor::render(environment, &shape, Flavor::PersistentDisks, &variables).await?;
-        for object in &mut objects {
-            if object["kind"] == "KubeadmControlPlane" && shape.control_plane == 1 {
-                object["spec"]["rollout"]["strategy"]["rollingUpdate"]["maxSurge"] = json!(1);
-            }
-        }
+        let mut objects = with_persistent_disks(&shape)?;
+        edit::first(&mut objects, kinds::DCS_CLUSTER)?["spec"]["identityRef"] =
+            json!({"name": shape.namespace});
         identity::move_to_identity(&mut objects, &shape.namespace)?;
         steps::apply_as_user(environment, &objects).await?;
         steps::available(environment, &shape, progress).await?;

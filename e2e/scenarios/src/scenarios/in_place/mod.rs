@@ -13,7 +13,7 @@ use cluster_api::{
 };
 use environment::{
     Environment,
-    cluster::Shape,
+    cluster::{Role, Shape},
     kinds, kubectl, process,
     providers::{BOOTSTRAP, CONTROL_PLANE, CORE, DCS},
     steps, versions, wait,
@@ -104,17 +104,6 @@ async fn create(
         if let Some(name) = object.pointer_mut("/spec/template/spec/vmTemplateName") {
             *name = json!(format!("basalt-node-{}", shape.version));
         }
-        // Otherwise the extension would have to change these settings of the first machine too.
-        if let Some(config) = object.pointer_mut("/spec/kubeadmConfigSpec") {
-            config["joinConfiguration"]["nodeRegistration"] =
-                config["initConfiguration"]["nodeRegistration"].clone();
-        }
-        // Without a tag, kubeadm installs the etcd of its release.
-        if let Some(local) =
-            object.pointer_mut("/spec/kubeadmConfigSpec/clusterConfiguration/etcd/local")
-        {
-            *local = json!({"dataDir": "/var/lib/etcd"});
-        }
     }
     objects.push(extension.config.clone());
     steps::apply_as_user(environment, &objects).await?;
@@ -142,7 +131,7 @@ async fn change(environment: &Environment, shape: &Shape, patch: Value) -> Resul
     );
     let patch = Patch::<()>::Json(serde_json::from_value(patch)?);
     api.patch(
-        &format!("{}-kcp", shape.name),
+        &shape.group_name(Role::ControlPlane),
         &PatchParams::default(),
         &patch,
     )
@@ -232,7 +221,7 @@ async fn wait_for_hold(environment: &Environment, shape: &Shape) -> Result<()> {
             !machines.iter().any(Machine::is_deleting),
             "a Machine is deleted before the extension has decided"
         );
-        let control_plane = api.get(&format!("{}-kcp", shape.name)).await?;
+        let control_plane = api.get(&shape.group_name(Role::ControlPlane)).await?;
         let conditions = control_plane.data["status"]["conditions"].to_string();
         let is_held = conditions.contains("WaitingForRolloutDecision");
         Ok(wait::met(is_held, || conditions))
@@ -249,8 +238,8 @@ async fn replace(
     let stage = progress.stage("a change that needs a new machine");
     let command = json!([{
         "op": "add",
-        "path": "/spec/kubeadmConfigSpec/postKubeadmCommands/-",
-        "value": "true",
+        "path": "/spec/kubeadmConfigSpec/postKubeadmCommands",
+        "value": ["true"],
     }]);
     extension
         .terms

@@ -7,12 +7,7 @@ mod suite;
 use std::{collections::BTreeMap, env, fs, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use environment::{
-    Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
-    steps,
-};
+use environment::{Environment, cluster::Shape, steps};
 use parking_lot::Mutex;
 use regex::Regex;
 use serde::Deserialize;
@@ -80,7 +75,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     let focus = env::var(CONFORMANCE_FOCUS).unwrap_or_default();
     let focus = Regex::new(&focus).context(CONFORMANCE_FOCUS)?;
     let results = Mutex::new(Results::open(results_file(shape)?)?);
-    create(environment, shape, progress).await?;
+    steps::create(environment, shape, progress).await?;
 
     let lists = Lists::read()?;
     let suite = Suite::new(environment, shape, progress).await?;
@@ -159,15 +154,6 @@ pub async fn check_selection(
     Ok(())
 }
 
-async fn create(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let objects = flavor::render(environment, shape, Flavor::Default, &[]).await?;
-    steps::apply_as_user(environment, &objects).await?;
-    steps::available(environment, shape, progress).await?;
-    steps::nodes_ready(environment, shape, progress)
-        .await
-        .map(drop)
-}
-
 impl Group {
     async fn run(
         &self,
@@ -216,14 +202,13 @@ fn find<'a>(names: &'a [String], text: &str) -> Result<&'a str> {
 }
 
 /// Returns the file of the results, which count only for one version of Kubernetes and of the
-/// template.
+/// class.
 fn results_file(shape: &Shape) -> Result<PathBuf> {
-    let template = fs::read(paths::workspace().join("infra-dcs/templates/cluster-template.yaml"))?;
     let dir = paths::run_dir("kubernetes-tests");
     fs::create_dir_all(&dir)?;
     Ok(dir.join(format!(
         "{}-{}.json",
         shape.version,
-        hex::encode(&Sha256::digest(template)[..6])
+        hex::encode(&Sha256::digest(xtask::repository::CLASS)[..6])
     )))
 }

@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 const QUIET: Duration = Duration::from_secs(15);
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let mut site = example::prerequisites(environment, shape)?;
+    let mut site = example::prerequisites(shape)?;
     site.retain(|object| object["kind"] == "Namespace" || object["kind"] == "Secret");
     steps::apply_as_user(environment, &site).await?;
     let argo = ArgoCd::start(environment, shape, progress).await?;

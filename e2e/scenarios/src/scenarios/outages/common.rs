@@ -11,6 +11,39 @@ use xtask::progress::Progress;
 /// A Node is unready after a minute. The timeout is much shorter than the period after which all
 /// VMs are read anyway.
 pub const TIMEOUT: Duration = Duration::from_secs(240);
+/// Texts that identify the commands which pause and resume health checks.
+pub const PAUSE_CHECKS: &str = "cluster.x-k8s.io/paused=";
+pub const RESUME_CHECKS: &str = "cluster.x-k8s.io/paused-";
+
+/// Applies an action to VMs at the same time, and waits for its end.
+pub async fn in_portal(
+    environment: &Environment,
+    action: &str,
+    names: &[impl AsRef<str>],
+) -> Result<()> {
+    let names: Vec<_> = names.iter().map(AsRef::as_ref).collect();
+    for name in &names {
+        environment
+            .site
+            .request(Method::POST, &format!("vms/{name}/{action}"), &json!({}))
+            .await?;
+    }
+    let state = if ["shut-down", "power-off"].contains(&action) {
+        "stopped"
+    } else {
+        "running"
+    };
+    wait::until(TIMEOUT, async || {
+        let vms = environment.site.control("vms").await?;
+        let is_pending =
+            |vm: &&Value| names.iter().any(|name| vm["name"] == *name) && vm["status"] != state;
+        let pending = vms.as_array().into_iter().flatten().find(is_pending);
+        Ok(pending.map_or(Ok(()), |vm| {
+            Err(format!("VM {} is {}", vm["name"], vm["status"]))
+        }))
+    })
+    .await
+}
 
 /// Ends all faults of the manager, hosts and datastores. Later scenarios use the same site.
 pub async fn repair_site(environment: &Environment) -> Result<()> {

@@ -136,7 +136,7 @@ async fn fail_manager(environment: &Environment, shape: &Shape, progress: &Progr
         .await?;
     scale(environment, shape, shape.workers - 1).await?;
     let names_two =
-        |line: &str| line.starts_with("  Machines ") && line.matches("-md-0-").count() == 2;
+        |line: &str| line.starts_with("  Machines ") && line.matches("-workers-").count() == 2;
     let names_manager =
         |why: &str| is_only_cause(why, "The site does not answer") && why.lines().any(names_two);
     why(environment, shape, progress, names_manager).await?;
@@ -153,7 +153,7 @@ async fn scale(environment: &Environment, shape: &Shape, workers: u32) -> Result
         "scale",
         "--namespace",
         &shape.namespace,
-        &format!("machinedeployment/{}-md-0", shape.name),
+        &format!("machinedeployment/{}-workers", shape.name),
     ]);
     process::output(scale.arg(format!("--replicas={workers}")), None)
         .await

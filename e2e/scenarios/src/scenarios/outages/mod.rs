@@ -9,7 +9,7 @@ use anyhow::Result;
 use environment::{Environment, cluster::Shape, steps};
 use xtask::progress::Progress;
 
-pub use self::common::{repair_site, text};
+pub use self::common::{PAUSE_CHECKS, RESUME_CHECKS, in_portal, is_done, repair_site, text, why};
 
 /// A cluster is shut down and started, loses power, and has a host in maintenance.
 pub async fn follow_runbooks(

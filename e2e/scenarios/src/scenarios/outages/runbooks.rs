@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::{Context, Result, ensure};
 use environment::{
     Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
+    cluster::{Role, Shape},
+    edit,
     kubectl::Kubectl,
     providers::ALL,
     steps, wait,
@@ -18,18 +18,23 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-use super::common::{TIMEOUT, is_done, is_only_cause, repair_site, text, why, worker_vm};
+use super::common::{
+    PAUSE_CHECKS, RESUME_CHECKS, TIMEOUT, in_portal, is_done, is_only_cause, repair_site, text,
+    why, worker_vm,
+};
 use crate::{
     invariants,
-    scenarios::{clusterctl::persistent_volumes, recovery, user::User, workload},
+    scenarios::{
+        clusterctl::{persistent_volumes, with_persistent_disks},
+        recovery,
+        user::User,
+        workload,
+    },
 };
 
 /// Time after which the health checks replace a Machine whose kubelet is silent, in place of ten
 /// minutes.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Texts that identify the commands which pause and resume health checks.
-const PAUSE_CHECKS: &str = "cluster.x-k8s.io/paused=";
-const RESUME_CHECKS: &str = "cluster.x-k8s.io/paused-";
 
 pub(super) async fn run(
     environment: &mut Environment,
@@ -68,16 +73,13 @@ pub(super) async fn run(
 /// hosts.
 async fn create(environment: &mut Environment, user: &User<'_>) -> Result<()> {
     let shape = &user.shape;
-    let variables = [("DCS_CONTROL_PLANE_HA", "true")];
-    let mut objects =
-        flavor::render(environment, shape, Flavor::PersistentDisks, &variables).await?;
-    for check in objects
-        .iter_mut()
-        .filter(|object| object["kind"] == "MachineHealthCheck")
-    {
-        let silent =
-            json!({"type": "Ready", "status": "Unknown", "timeoutSeconds": PATIENCE.as_secs()});
-        check["spec"]["checks"]["unhealthyNodeConditions"] = json!([silent]);
+    let mut objects = with_persistent_disks(shape)?;
+    edit::set_variable(&mut objects, "controlPlaneHA", json!(true))?;
+    let silent =
+        json!({"type": "Ready", "status": "Unknown", "timeoutSeconds": PATIENCE.as_secs()});
+    for role in [Role::ControlPlane, Role::Worker] {
+        edit::group(&mut objects, role)?["healthCheck"] =
+            json!({"checks": {"unhealthyNodeConditions": [silent]}});
     }
     steps::apply_as_user(environment, &objects).await?;
     steps::available(environment, shape, user.progress).await?;
@@ -261,31 +263,6 @@ async fn check_health_checks_act(environment: &Environment, shape: &Shape) -> Re
         let is_replaced = identities(environment, shape).await?["machines"] != before["machines"];
         Ok(wait::met(is_replaced, || {
             format!("no health check has replaced {worker}")
-        }))
-    })
-    .await
-}
-
-/// Applies an action to VMs at the same time, and waits for its end.
-async fn in_portal(environment: &Environment, action: &str, names: &[&str]) -> Result<()> {
-    for name in names {
-        environment
-            .site
-            .request(Method::POST, &format!("vms/{name}/{action}"), &json!({}))
-            .await?;
-    }
-    let state = if ["shut-down", "power-off"].contains(&action) {
-        "stopped"
-    } else {
-        "running"
-    };
-    wait::until(TIMEOUT, async || {
-        let vms = environment.site.control("vms").await?;
-        let is_pending =
-            |vm: &&Value| names.iter().any(|name| vm["name"] == *name) && vm["status"] != state;
-        let pending = vms.as_array().into_iter().flatten().find(is_pending);
-        Ok(pending.map_or(Ok(()), |vm| {
-            Err(format!("VM {} is {}", vm["name"], vm["status"]))
         }))
     })
     .await

@@ -11,8 +11,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 use anyhow::{Context, Result, ensure};
 use environment::{
     Environment,
-    cluster::Shape,
-    flavor,
+    cluster::{Role, Shape},
     kubectl::Kubectl,
     mirror::Mirror,
     process::{self, Process},
@@ -34,17 +33,19 @@ use crate::{effects::BACKUP_EFFECTS, invariants};
 pub use self::{obstacles::with_obstacles, rehearsal::rehearse};
 
 /// Effects of the control plane provider that a recovery reaches.
-const RESTORE_EFFECTS: [&str; 6] = [
+const RESTORE_EFFECTS: [&str; 7] = [
     "own-restore",
     "record-restore",
     "fence-machine",
     "repair-quorum",
     "delete-nodes",
+    "reset-add-ons",
     "write-restore-status",
 ];
 
 /// A cluster of three loses two control plane VMs and is repaired, and then loses the last one and
-/// is restored. The pods of its workers run all the time.
+/// is restored. The pods of its workers run all the time, and an add-on that the snapshot lacks
+/// returns.
 pub async fn repair_and_restore(
     environment: &mut Environment,
     shape: &Shape,
@@ -59,19 +60,14 @@ pub async fn repair_and_restore(
     let snapshot = newest_snapshot(environment, &user).await?;
     write(environment, shape, "after").await?;
     let pods = containers(environment, shape).await?;
+    steps::select_add_on(environment, shape, "storage").await?;
+    has_storage_class(environment, shape).await?;
     refuse_mistakes(environment, &user, &snapshot).await?;
 
     // Only the soak scenario takes the time to scale up again.
     lose_vms(environment, &user, 1).await?;
     user.shape.control_plane = 1;
-    let patch = json!({
-        "spec": {"replicas": 1, "rollout": {"strategy": {"rollingUpdate": {"maxSurge": 1}}}},
-    });
-    let scale = format!(
-        "kubectl patch kubeadmcontrolplane {}-kcp --type merge --patch '{patch}'",
-        shape.name
-    );
-    user.run(environment, &scale).await?;
+    steps::set_replicas(environment, shape, Role::ControlPlane, 1).await?;
     user.follow(environment, "--repair").await?;
     expect(environment, shape, &["after", "before"]).await?;
 
@@ -82,12 +78,24 @@ pub async fn repair_and_restore(
     expect(environment, shape, &["before"]).await?;
     steps::available(environment, &user.shape, progress).await?;
     steps::nodes_ready(environment, &user.shape, progress).await?;
+    has_storage_class(environment, shape).await?;
     let after = containers(environment, shape).await?;
     ensure!(
         pods.is_subset(&after) && !pods.is_empty(),
         "the containers {pods:?} of the workers became {after:?}"
     );
     invariants::hold(environment, &user.shape).await
+}
+
+async fn has_storage_class(environment: &Environment, shape: &Shape) -> Result<()> {
+    let wait = [
+        "wait",
+        "--for=create",
+        "--timeout=2m",
+        "storageclass/local-path",
+    ];
+    let kubectl = Kubectl::new(environment, shape).await?;
+    kubectl.run(&wait, None).await.map(drop)
 }
 
 /// A healthy cluster returns twice to a snapshot in S3, scales up, and is repaired. The processes
@@ -97,15 +105,7 @@ pub async fn with_crashes(
     shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
-    let mut objects = shape.objects()?;
-    // Without this file, the provider generates the encryption key.
-    for files in
-        flavor::kubeadm_configs(&mut objects).filter_map(|config| config["files"].as_array_mut())
-    {
-        files.retain(|file| file["path"] != "/etc/kubernetes/encryption-provider.conf");
-    }
-    steps::apply_as_user(environment, &objects).await?;
-    steps::available(environment, shape, progress).await?;
+    steps::create(environment, shape, progress).await?;
     let mut user = User::new(environment, shape, progress)?;
     let _minio = start_minio(environment, &mut user)?;
     user.install(environment).await?;

@@ -54,7 +54,7 @@ pub async fn with_obstacles(
     });
     let name = &shape.name;
     let machine = format!("{}-cp-2", shape.name);
-    let pool = format!("dcsiphostnamepool {name}-cp-pool");
+    let pool = format!("dcsiphostnamepool {name}-control-plane");
     let rule = format!(
         "to {} dport 2379 prohibit",
         shape.control_plane_addresses()[1]
@@ -62,7 +62,7 @@ pub async fn with_obstacles(
     let obstruct = format!(
         "entries=$(kubectl get {pool} --output jsonpath={{.spec.pool}})
          echo \"{{\\\"spec\\\": {{\\\"pool\\\": $entries}}}}\" > entries
-         kubectl patch {pool} --type json --patch '[{remove}, {remove}]'
+         kubectl patch {pool} --type json --patch '[{remove}, {remove}, {remove}]'
          ip rule add {rule}
          ! cat /dev/zero > ../store/small/filler
          echo '{manifest}' > restore.json
@@ -124,12 +124,12 @@ async fn roll_out(environment: &mut Environment, user: &User<'_>) -> Result<()> 
     let restored = machine_names(environment, &user.shape).await?;
     user.run(
         environment,
-        &format!("clusterctl alpha rollout restart kubeadmcontrolplane/{name}-kcp"),
+        &format!("clusterctl alpha rollout restart kubeadmcontrolplane/{name}-control-plane"),
     )
     .await?;
     let old = restored
         .iter()
-        .find(|name| name.contains("-kcp-"))
+        .find(|name| name.contains("-control-plane-"))
         .context("there is no control plane Machine")?;
     user.run(
         environment,

@@ -9,19 +9,22 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use cluster_api::v1beta2::Machine;
 use controlplane_kubeadm::rotation::EFFECTS;
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, steps};
+use environment::{
+    Environment,
+    cluster::{Role, Shape},
+    edit,
+    kubectl::Kubectl,
+    manifests, steps,
+};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 use xtask::{fleet::Managers, progress::Progress};
 
 use self::{
-    serving_cluster::{begin_service, check_refusals, check_workloads, create},
+    serving_cluster::{begin_service, check_refusals, check_workloads},
     writer::Writer,
 };
-use super::{
-    scenario::{Endpoint, ScenarioContext},
-    user::User,
-};
+use super::user::User;
 use crate::invariants;
 
 /// Effects that a rotation of the etcd CA reaches.
@@ -41,7 +44,8 @@ pub async fn of_etcd_authority(
     shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
-    steps::create(environment, shape, progress).await?;
+    steps::apply_as_user(environment, &with_own_encryption_key(shape)?).await?;
+    steps::available(environment, shape, progress).await?;
     let user = User::new(environment, shape, progress)?;
     let name = &shape.name;
     let output = user
@@ -133,13 +137,27 @@ pub async fn of_etcd_authority(
     recognize_own_cluster(environment, &user).await?;
     let renew = format!(
         "kubectl delete secret {name}-kubeconfig
-         kubectl annotate kubeadmcontrolplane {name}-kcp example.com/renew=now
+         kubectl annotate kubeadmcontrolplane {name}-control-plane example.com/renew=now
          kubectl wait --for create --timeout 1m secret/{name}-kubeconfig"
     );
     user.run(environment, &renew).await?;
     invariants::none_was_forced_off(environment, shape).await?;
     invariants::hold(environment, shape).await?;
     steps::delete(environment, shape, progress).await
+}
+
+/// The provider cannot rotate a key that the user has written into the cluster's file.
+fn with_own_encryption_key(shape: &Shape) -> Result<Vec<Value>> {
+    let key = json!({"aescbc": {"keys": [{"name": "own", "secret": "A".repeat(43) + "="}]}});
+    let configuration = json!({
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": [key]}],
+    });
+    let files = json!([{"path": "/etc/kubernetes/encryption-provider.conf", "content": configuration.to_string()}]);
+    let mut objects = shape.objects()?;
+    edit::override_variable(&mut objects, Role::ControlPlane, "files", files)?;
+    Ok(objects)
 }
 
 /// With the Node of a control plane Machine, the management cluster looks like one that manages
@@ -234,31 +252,18 @@ pub async fn moved_and_aborted(
 }
 
 /// No write fails while the control plane is replaced, except at the one change of etcd's leader.
-/// With three machines, the pool is full and `maxSurge` is 0.
-pub async fn rollout(context: ScenarioContext<'_>) -> Result<()> {
-    let ScenarioContext {
-        environment,
-        clusters,
-        shapes,
-        progress,
-        ..
-    } = context;
-    let shape = &shapes[0];
-    let is_internal = clusters[0].endpoint == Endpoint::VirtualAddress;
-    let change = |object: &mut Value| match object["kind"].as_str() {
-        Some("KubeadmControlPlane") if shape.control_plane == 3 => {
-            object["spec"]["rollout"]["strategy"] =
-                json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0}});
-        }
-        Some("DCSCluster") if is_internal => {
-            let balancer = &mut object["spec"]["controlPlaneLoadBalancer"];
-            balancer["type"] = json!("internal");
-            balancer["vrid"] = json!(shape.index);
-            balancer["image"] = json!("registry.k8s.io/keepalived:2.2.7");
-        }
-        _ => {}
-    };
-    let _mirror = create(environment, shape, change, progress).await?;
+/// With three machines, `maxSurge` is 0.
+pub async fn rollout(
+    environment: &mut Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    let mut objects = shape.objects()?;
+    if shape.control_plane == 3 {
+        edit::set_variable(&mut objects, "controlPlaneMaxSurge", json!(0))?;
+    }
+    steps::apply_as_user(environment, &objects).await?;
+    steps::available(environment, shape, progress).await?;
     let user = User::new(environment, shape, progress)?;
     let old = steps::machines(environment, shape)
         .await?
@@ -293,7 +298,6 @@ pub async fn of_everything(
     shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
-    let _mirror = create(environment, shape, |_| {}, progress).await?;
     let user = begin_service(environment, shape, progress).await?;
     let effects =
         EFFECTS

@@ -3,48 +3,21 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use environment::{
-    Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
-    kubectl::Kubectl,
-    manifests,
-    mirror::Mirror,
-    steps, wait,
-};
-use serde_json::{Value, json};
+use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, steps, wait};
+use serde_json::json;
 use xtask::progress::Progress;
 
 use crate::scenarios::user::User;
 
 const TIMEOUT: Duration = Duration::from_secs(2400);
 
-/// Creates a cluster from the default template, whose pools have a free entry for a rollout.
-pub async fn create(
-    environment: &mut Environment,
-    shape: &Shape,
-    change: impl Fn(&mut Value),
-    progress: &Progress,
-) -> Result<Mirror> {
-    let mirror = Mirror::start(environment.network).await?;
-    let variables = [
-        ("DCS_REGISTRY_MIRROR", mirror.url.as_str()),
-        ("DCS_REGISTRY_CA_B64", &mirror.authority),
-    ];
-    let mut objects = flavor::render(environment, shape, Flavor::Default, &variables).await?;
-    objects.iter_mut().for_each(change);
-    steps::apply_as_user(environment, &objects).await?;
-    steps::available(environment, shape, progress).await?;
-    steps::nodes_ready(environment, shape, progress).await?;
-    Ok(mirror)
-}
-
-/// Begins the backups and the [`workloads`], and saves the first credentials.
+/// Creates the cluster, begins the backups and the [`workloads`], and saves the first credentials.
 pub async fn begin_service<'a>(
     environment: &mut Environment,
     shape: &Shape,
     progress: &'a Progress,
 ) -> Result<User<'a>> {
+    steps::create(environment, shape, progress).await?;
     let mut user = User::new(environment, shape, progress)?;
     user.timeout = TIMEOUT;
     user.install(environment).await?;

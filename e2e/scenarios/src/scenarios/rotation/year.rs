@@ -4,13 +4,18 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use crypto::pki;
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps, wait};
+use environment::{
+    Environment,
+    cluster::{Role, Shape},
+    kubectl::Kubectl,
+    steps, wait,
+};
 use kube::ResourceExt;
 use reqwest::Method;
 use serde_json::json;
 use xtask::progress::Progress;
 
-use super::serving_cluster::{begin_service, check_refusals, check_workloads, create};
+use super::serving_cluster::{begin_service, check_refusals, check_workloads};
 use crate::{
     invariants,
     scenarios::{
@@ -26,7 +31,6 @@ use crate::{
 /// refused.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let name = &shape.name;
-    let _mirror = create(environment, shape, |_| {}, progress).await?;
     let mut user = begin_service(environment, shape, progress).await?;
     write(environment, shape, "first").await?;
     user.run(environment, &format!("kubectl basalt backup {name}"))
@@ -61,11 +65,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     .await?;
     expect(environment, shape, &["first"]).await?;
     user.shape.control_plane = 3;
-    user.run(
-        environment,
-        &format!("kubectl scale kubeadmcontrolplane {name}-control-plane --replicas 3"),
-    )
-    .await?;
+    steps::set_replicas(environment, shape, Role::ControlPlane, 3).await?;
     steps::available(environment, &user.shape, progress).await?;
     write(environment, shape, "last").await?;
 

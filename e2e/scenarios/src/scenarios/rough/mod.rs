@@ -1,0 +1,116 @@
+//! The README's cluster, with all add-ons and real nodes, meets one fault after another.
+
+mod faults;
+mod journal;
+mod owner;
+
+use std::{fs, time::Instant};
+
+use anyhow::{Context, Result, ensure};
+use environment::{
+    Environment,
+    cluster::{Role, Shape},
+    edit, example, kinds, steps,
+};
+use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use serde_json::{Value, json};
+use xtask::progress::Progress;
+
+use self::{
+    faults::{Fault, Round},
+    journal::Journal,
+};
+use super::{nodes, seeds, user::User, workload};
+use crate::invariants;
+
+/// Runs each fault once, and then draws faults for an hour. The seed of a round selects machines
+/// and delays. The timing of the cluster differs from run to run.
+pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    let all = Fault::all();
+    let faults = seeds::cases(&all)?;
+    let address = shape.worker_address(20);
+    let mut objects = objects(shape)?;
+    edit::set_variable(&mut objects, "serviceAddresses", json!([address]))?;
+    steps::apply_as_user(environment, &objects).await?;
+    steps::available(environment, shape, progress).await?;
+    let journal = Journal::start(environment, shape, address).await?;
+    let user = User::new(environment, shape, progress)?;
+    owner::recover(environment, &user).await?;
+    journal.check(environment, shape).await?;
+
+    let mut seed = seeds::first()?;
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut play = async |fault: Fault| {
+        let name = format!("BASALT_CASE='{fault:?}' BASALT_SEED={seed}");
+        let stage = progress.stage(&name);
+        let round = Round {
+            environment,
+            user: &user,
+            random: StdRng::seed_from_u64(seed),
+        };
+        let survived = survive(round, fault, &journal).await;
+        if survived.is_err() {
+            save_logs(environment, shape).await?;
+        }
+        stage.done(survived.context(name)?);
+        seed += 1;
+        anyhow::Ok(())
+    };
+    for fault in &faults {
+        play(**fault).await?;
+    }
+    let end = Instant::now() + seeds::duration()?;
+    while Instant::now() < end {
+        play(**faults.choose(&mut random).context("there is no fault")?).await?;
+    }
+    invariants::hold(environment, shape).await?;
+    steps::delete(environment, shape, progress).await
+}
+
+/// Saves the logs of each node and of its containers, which are deleted with the cluster.
+async fn save_logs(environment: &Environment, shape: &Shape) -> Result<()> {
+    let script = "journalctl --lines 2000; tail --lines 500 /var/log/pods/*/*/*; ip address";
+    for node in nodes::names(environment, shape).await? {
+        let logs = steps::run_on(environment, shape, &node, script).await;
+        let file = environment.dir.join(format!("{node}.log"));
+        fs::write(file, logs.unwrap_or_else(|error| format!("{error:#}")))?;
+    }
+    Ok(())
+}
+
+fn objects(shape: &Shape) -> Result<Vec<Value>> {
+    let mut objects = shape.objects()?;
+    for add_on in ["storage", "metallb", "network-policies"] {
+        let labels = edit::add_on_labels(&objects, add_on)?;
+        let cluster = edit::first(&mut objects, kinds::CLUSTER)?;
+        json_patch::merge(&mut cluster["metadata"]["labels"], &labels);
+    }
+    let mut production = example::in_namespace(&example::read("production", shape)?, shape)?;
+    objects.push(edit::first(&mut production, kinds::CLUSTER_RESOURCE_SET)?.take());
+    edit::add_data_disks(&mut objects, shape, Role::Worker)?;
+    edit::set_variable(
+        &mut objects,
+        "disks",
+        json!({"containerdGB": 3, "etcdGB": 1}),
+    )?;
+    Ok(objects)
+}
+
+/// Returns what happened, and how long the recovery took after the end of the fault.
+async fn survive(mut round: Round<'_>, fault: Fault, journal: &Journal) -> Result<String> {
+    let shape = &round.user.shape;
+    let before = round.machines().await?;
+    let outcome = round.play(fault).await?;
+    let records = journal.check(round.environment, shape).await?;
+    let seconds = outcome.ended.elapsed().as_secs();
+    workload::check_etcd_members(round.environment, shape).await?;
+    let replaced = before.difference(&round.machines().await?).count();
+    ensure!(
+        u32::try_from(replaced)? == fault.replacements(shape),
+        "{replaced} Machines were replaced"
+    );
+    let nodes = outcome.nodes.join(", ");
+    Ok(format!(
+        "{nodes}: recovered in {seconds} s, {records} records kept"
+    ))
+}
