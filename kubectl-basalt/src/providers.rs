@@ -14,8 +14,8 @@ use crate::{
 /// Label with the name of a provider on its objects.
 pub const PROVIDER: &str = "cluster.x-k8s.io/provider";
 /// Selects the objects of the providers whose conditions `why` reads.
-pub const SELECTOR: &str = "cluster.x-k8s.io/provider in \
-                            (cluster-api,bootstrap-kubeadm,control-plane-kubeadm,infrastructure-dcs)";
+pub const SELECTOR: &str = "cluster.x-k8s.io/provider in (cluster-api,bootstrap-kubeadm,\
+                            control-plane-kubeadm,infrastructure-dcs)";
 /// Time without a renewal after which a Lease is reported. Leaders renew it every few seconds.
 pub const LEASE_LIMIT: SignedDuration = SignedDuration::from_secs(60);
 

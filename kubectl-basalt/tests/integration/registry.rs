@@ -40,6 +40,7 @@ const OTHER_NAMES: &[&str] = &[
     "CertificatesUnusable",
     "Cluster",
     "ClusterCA",
+    "ClusterResourceSetBinding",
     "ControlPlaneInitialized",
     "ControlPlaneKubeletLocalMode",
     "DCSMachineTemplate",

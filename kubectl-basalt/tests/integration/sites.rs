@@ -261,9 +261,9 @@ Objects without owner: 2. Nothing was changed.
 Rules and boot media only have a name, and may belong to another management cluster.
 ";
     assert_eq!((text.as_str(), output.status.code()), (expected, Some(1)));
-    // 4 lists, the Namespace, the Deployments, the Pods, 2 identities, 4 Secrets, and one command
-    // for three Secrets with the same site.
-    assert_eq!(connections, 14);
+    // The version, 4 lists, the Namespace, the Deployments, the Pods, 2 identities, 4 Secrets, and
+    // one command for three Secrets with the same site.
+    assert_eq!(connections, 15);
     let (output, _) = run(Some(FOUND), &["orphans", "--output", "json"]).await;
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(

@@ -24,7 +24,7 @@ pub async fn check(environment: &Environment, shape: &Shape) -> Result<()> {
         &["rights", "contract", "secrets", "keepalived", "power-cut"],
         "Ok",
     )?;
-    // The etcd that the pinned kubeadm installs is older than the etcd project advises for upgrades.
+    // The pinned kubeadm installs an older etcd than the etcd project advises for upgrades.
     expect(&diagnosis, &["etcd"], "Warning")?;
     ensure!(
         !diagnosis.to_string().contains("imageTag"),

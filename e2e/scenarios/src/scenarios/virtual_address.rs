@@ -79,7 +79,8 @@ async fn install_released_pod(environment: &Environment, shape: &Shape) -> Resul
     let pod = RELEASED_POD.replace("@IMAGE@", "registry.invalid/basalt-keepalived:v0.3.0");
     let script = format!(
         "echo '{pod}' > /etc/kubernetes/manifests/keepalived.yaml
-         timeout 60 sh -c 'until ls /var/lib/kubelet/pods/*/volumes/*/run/vrrp.pid; do sleep 1; done'"
+         cd /var/lib/kubelet/pods
+         timeout 60 sh -c 'until ls */volumes/*/run/vrrp.pid; do sleep 1; done'"
     );
     for node in nodes::names(environment, shape).await? {
         steps::run_on(environment, shape, &node, &script).await?;

@@ -75,7 +75,10 @@ mod tests {
             (Some("2026-01-01T13:00:00Z"), false),
             (None, false),
         ] {
-            let bindings = |applied: bool| json!([{}, {"resources": [{"applied": applied, "lastAppliedTime": time}]}]);
+            let bindings = |applied: bool| {
+                let resource = json!({"applied": applied, "lastAppliedTime": time});
+                json!([{}, {"resources": [resource]}])
+            };
             assert_eq!(as_in_snapshot(bindings(true), snapshot), bindings(is_kept));
         }
     }

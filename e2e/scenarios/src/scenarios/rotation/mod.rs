@@ -154,7 +154,10 @@ fn with_own_encryption_key(shape: &Shape) -> Result<Vec<Value>> {
         "kind": "EncryptionConfiguration",
         "resources": [{"resources": ["secrets"], "providers": [key]}],
     });
-    let files = json!([{"path": "/etc/kubernetes/encryption-provider.conf", "content": configuration.to_string()}]);
+    let files = json!([{
+        "path": "/etc/kubernetes/encryption-provider.conf",
+        "content": configuration.to_string(),
+    }]);
     let mut objects = shape.objects()?;
     edit::override_variable(&mut objects, Role::ControlPlane, "files", files)?;
     Ok(objects)

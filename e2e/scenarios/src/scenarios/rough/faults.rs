@@ -246,7 +246,7 @@ impl Round<'_> {
         let node = self.draw(&format!("pgrep -x {process}")).await?.remove(0);
         // Any other directory is on the disk of the host. 7 is the major number of loop devices.
         let fill = format!(
-            "set -ex
+            "set -e
              cd /var/lib/{process}
              mountpoint --fs-devno . | grep ^7:
              size() {{ df --block-size=1 --output=$1 . | tail -n 1; }}
