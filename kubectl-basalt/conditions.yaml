@@ -1177,7 +1177,9 @@ Machine:
       waits: workload
       minutes: 2
       cause: The Node is not healthy.
-      cure: Read the conditions of the Node. A new Node is ready when a network plugin runs on it.
+      cure: >-
+        Read the conditions of the Node. A new Node is ready when a network plugin runs on it.
+        With DiskPressure, free space or raise the size of the disks; the kubelet reports it for five more minutes.
     NodeNotReady: *node-not-ready
     NodeHealthyUnknown: *node-not-ready
     NodeReadyUnknown: *node-not-ready
