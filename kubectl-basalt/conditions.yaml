@@ -895,7 +895,7 @@ KubeadmControlPlane:
       waits: user
       minutes: 1
       cause: The API server of the workload cluster does not answer.
-      cure: >-
+      cure: &unreachable-cure >-
         Check the control plane VMs, the load balancer, and the route to the control plane endpoint. If the VMs run and
         have a virtual address, follow the runbook "Lost virtual address".
   ControlPlaneComponentsHealthy: *control-plane-health
@@ -1266,7 +1266,7 @@ Cluster:
       waits: user
       minutes: 1
       cause: Core Cluster API cannot reach the API server of the workload cluster.
-      cure: Check the control plane VMs, the load balancer, and the route to the control plane endpoint.
+      cure: *unreachable-cure
       messages:
         not established yet: {waits: time, cause: Core Cluster API is connecting to the new workload cluster.}
   WorkersAvailable:

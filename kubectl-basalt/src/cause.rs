@@ -218,6 +218,12 @@ impl Explainer<'_> {
             self.add_control_plane_causes(view, &mut found);
         }
         found.extend(self.relevant_findings(view.object));
+        // That condition is from before the outage, and its cure needs a cluster that answers.
+        if condition(view.object, REMOTE_CONNECTION_PROBE)
+            .is_some_and(|probe| probe.status == "False")
+        {
+            found.retain(|finding| finding.condition != "KeepalivedPodHealthy");
+        }
         if !found.iter().any(|finding| finding.state == State::Blocked) {
             found.extend(self.symptoms(view));
         }
