@@ -33,9 +33,10 @@ const DETAILS_DELAY: Duration = Duration::from_secs(5);
 
 /// Conditions of a Machine whose changes are such details. Fields and the condition `Ready` show
 /// what matters of the first two.
-const DETAIL_CONDITIONS: [&str; 4] = [
+const DETAIL_CONDITIONS: [&str; 5] = [
     "BootstrapConfigReady",
     machine::INFRASTRUCTURE,
+    machine::KEEPALIVED,
     machine::NODE,
     machine::UP_TO_DATE,
 ];

@@ -152,15 +152,6 @@ pub fn scale_up(facts: &Facts) -> PreflightCheckResults {
 /// Checks whether this Machine may be removed.
 pub fn scale_down(facts: &Facts, leaving: &MachineFact) -> PreflightCheckResults {
     let mut blocked = check(facts, false, Some(&leaving.name));
-    // Otherwise a rollout to machines that cannot pull keepalived would end without the address.
-    // A failed pod blocks nothing else, because a rollout is also its cure.
-    let serving = facts
-        .machines
-        .iter()
-        .filter(|other| other.is_true(machine::KEEPALIVED));
-    if !blocked.is_blocked() && serving.map(|other| &other.name).eq([&leaving.name]) {
-        blocked.last_keepalived = Some(leaving.name.as_str().into());
-    }
     // A Machine that never became a Node runs no component. Its removal must not wait for another
     // Machine like it. Nor must that of an outdated Machine whose components have failed, as long
     // as etcd keeps its quorum.
@@ -171,10 +162,18 @@ pub fn scale_down(facts: &Facts, leaving: &MachineFact) -> PreflightCheckResults
     let carries_nothing = (members::failed_to_join(facts, leaving) || is_broken)
         && has_healthy_components_after(facts, Change::Remove(&leaving.name));
     if carries_nothing {
-        blocked.without_health()
-    } else {
-        blocked
+        blocked = blocked.without_health();
     }
+    // Otherwise a rollout to machines that cannot pull keepalived would end without the address.
+    // A failed pod blocks nothing else, because a rollout is also its cure.
+    let serving = facts
+        .machines
+        .iter()
+        .filter(|other| other.is_true(machine::KEEPALIVED));
+    if !blocked.is_blocked() && serving.map(|other| &other.name).eq([&leaving.name]) {
+        blocked.last_keepalived = Some(leaving.name.as_str().into());
+    }
+    blocked
 }
 
 /// Checks whether a Machine may be updated in place.

@@ -585,3 +585,16 @@ fn keeps_the_machine_that_alone_serves_the_virtual_address(
     assert_eq!(checked.is_blocked(), is_kept);
     assert!(!preflight::scale_up(&facts).is_blocked());
 }
+
+#[test]
+fn keeps_a_broken_machine_that_alone_serves_the_virtual_address() {
+    let mut facts = settled(3);
+    for fact in &mut facts.machines[..2] {
+        set(fact, machine::SCHEDULER, false, "Failed");
+        fact.rollout_reasons.push("Outdated".to_owned());
+    }
+    facts.now += 1.hours();
+    assert!(!preflight::scale_down(&facts, &facts.machines[0]).is_blocked());
+    set(&mut facts.machines[0], machine::KEEPALIVED, true, "Running");
+    assert!(preflight::scale_down(&facts, &facts.machines[0]).is_blocked());
+}
