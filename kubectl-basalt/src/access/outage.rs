@@ -59,8 +59,18 @@ pub async fn explain(error: anyhow::Error, connection: &Connection) -> anyhow::E
     // The whole URL could have a password.
     let host = config.cluster_url.host().unwrap_or_default();
     let port = config.cluster_url.port_u16().unwrap_or(443);
+    unanswered(&error, &format!("{host}:{port}"))
+}
+
+fn unanswered(error: &anyhow::Error, address: &str) -> anyhow::Error {
+    // A command may have said what remains of its work. The layers of the client add nothing.
+    let context: String = error
+        .chain()
+        .take_while(|cause| !cause.is::<kube::Error>())
+        .map(|cause| format!("{cause}: "))
+        .collect();
     anyhow::anyhow!(
-        "the management cluster at {host}:{port} does not answer: {}\n\
+        "{context}the management cluster at {address} does not answer: {}\n\
          Likely causes:\n\
          - The kubeconfig is outdated, or selects another cluster.\n\
          - This computer lacks a route or a proxy to that address.\n\
@@ -92,6 +102,13 @@ mod tests {
         Err(kube::Error::Api(
             Status::failure("", "").with_code(code).boxed(),
         ))
+    }
+
+    #[test]
+    fn keeps_what_the_command_has_said() {
+        let error = anyhow::Error::from(failure(504).unwrap_err()).context("the request remains");
+        let text = unanswered(&error, "prod:6443").to_string();
+        assert!(text.starts_with("the request remains: the management cluster at prod:6443 "));
     }
 
     #[tokio::test(start_paused = true)]

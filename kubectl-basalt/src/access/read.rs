@@ -301,11 +301,16 @@ pub async fn stopped_providers(client: &Client) -> Vec<StoppedProvider> {
             ApiResource::erase::<Deployment>(&()),
             labelled(),
         ),
-        list(client, None, ApiResource::erase::<Pod>(&()), labelled()),
         list(client, None, ApiResource::erase::<Lease>(&()), of_managers),
     ];
     let (lists, time) = tokio::join!(join_all(lists), server_time(client));
-    providers::stopped(&Objects::new(collect(lists).objects), time)
+    let mut objects = collect(lists).objects;
+    if providers::stopped(&Objects::new(objects.clone()), time).is_empty() {
+        return Vec::new();
+    }
+    let pods = list(client, None, ApiResource::erase::<Pod>(&()), labelled()).await;
+    objects.extend(collect(vec![pods]).objects);
+    providers::stopped(&Objects::new(objects), time)
 }
 
 /// Returns the time of the API server, with a precision of one second.
