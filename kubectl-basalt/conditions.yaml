@@ -513,7 +513,7 @@ DCSMachine:
       cause: The operating system of the VM reports a failure during its boot.
       cure: >-
         Read the error in the message. Correct the kubeadm configuration, the disks or the VM template, and delete the
-        Machine to apply the change.
+        Machine to apply the change. If the VM has only lost power while kubeadm ran, there is nothing to correct.
     NodeNotJoined:
       waits: user
       cause: The VM runs, but its node has not joined the cluster.
@@ -1088,7 +1088,13 @@ Machine:
     ConnectionDown: {waits: others, cause: The API server of the workload cluster does not answer.}
   NodeKubeadmLabelsAndTaintsSet:
     Set: The Node has the label and the taint of the control plane.
-    NotSet: {waits: time, cause: kubeadm has not labelled the Node yet.}
+    NotSet:
+      waits: user
+      minutes: 5
+      cause: kubeadm has not marked the Node as a part of the control plane, which is its last change.
+      cure: >-
+        If kubeadm has failed, or the VM has lost power meanwhile, delete the Machine to replace it.
+        If somebody has removed the label or the taint in the message, add it again.
     InspectionFailed: {waits: others, cause: The workload cluster or the Node cannot be read.}
     ConnectionDown: {waits: others, cause: The API server of the workload cluster does not answer.}
     Deleting: {waits: others, cause: The Machine is being deleted.}

@@ -218,11 +218,11 @@ impl Explainer<'_> {
             self.add_control_plane_causes(view, &mut found);
         }
         found.extend(self.relevant_findings(view.object));
-        // That condition is from before the outage, and its cure needs a cluster that answers.
+        // These conditions are from before the outage, and their cures need a cluster that answers.
         if condition(view.object, REMOTE_CONNECTION_PROBE)
             .is_some_and(|probe| probe.status == "False")
         {
-            found.retain(|finding| finding.condition != "KeepalivedPodHealthy");
+            found.retain(|finding| !conditions::is_read_from_cluster(finding));
         }
         if !found.iter().any(|finding| finding.state == State::Blocked) {
             found.extend(self.symptoms(view));

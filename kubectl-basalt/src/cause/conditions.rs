@@ -61,6 +61,7 @@ const ORDER: &[Order] = &[
             "APIServerPodHealthy",
             "ControllerManagerPodHealthy",
             "SchedulerPodHealthy",
+            "NodeKubeadmLabelsAndTaintsSet",
             "KeepalivedPodHealthy",
             "Updating",
             "UpToDate",
@@ -119,6 +120,16 @@ pub(super) const IN_PROGRESS: &[&str] = &[
 pub(super) const SITE_REFUSED: &str = "SiteRefused";
 /// Time within which a provider reports the first condition of a new object.
 const FIRST_REPORT: SignedDuration = SignedDuration::from_mins(2);
+
+/// Returns whether a finding is about a Node, pod or etcd member that was seen to fail, which needs
+/// the API server of the workload cluster.
+pub(super) fn is_read_from_cluster(finding: &Finding) -> bool {
+    let type_ = finding.condition.as_str();
+    finding.status == "False"
+        && (type_.ends_with("PodHealthy")
+            || type_.starts_with("Node")
+            || type_ == "EtcdMemberHealthy")
+}
 
 impl Explainer<'_> {
     /// Returns the conditions of an object in the order of their prerequisites. `changed` is the

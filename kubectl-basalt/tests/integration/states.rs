@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_api::messages::{ETCD_UNREACHABLE, HAS_SERVED, NO_SUCCESSOR};
+use cluster_api::messages::{ETCD_UNREACHABLE, HAS_SERVED, LEARNER_TO_VOTER, NO_SUCCESSOR};
 use jiff::{SignedDuration, Timestamp};
 use kubectl_basalt::{
     cause,
@@ -889,5 +889,45 @@ fn names_only_the_manager_while_the_loss_of_vms_is_doubted() {
     assert_eq!(
         json!(blockers(&state)[0])["heldUpBy"],
         json!({"kind": "Manager"})
+    );
+}
+
+#[test]
+fn an_earlier_failure_does_not_hide_a_cluster_that_does_not_answer() {
+    for (type_, reason) in [
+        ("KeepalivedPodHealthy", "Failed"),
+        ("SchedulerPodHealthy", "Failed"),
+        ("NodeReady", "NodeNotReady"),
+    ] {
+        let mut state = changed("done", "Machine/demo-kcp-84l6s", |machine| {
+            set_condition(machine, condition(type_, "False", reason, ""));
+        });
+        state.now += SignedDuration::from_mins(30);
+        assert_eq!(blockers(&state)[0].condition, type_);
+        set_condition(
+            state.objects.get_mut("Cluster/demo").unwrap(),
+            condition("RemoteConnectionProbe", "False", "ProbeFailed", ""),
+        );
+        assert_eq!(blockers(&state)[0].condition, "RemoteConnectionProbe");
+    }
+}
+
+#[test]
+fn advises_to_replace_a_machine_whose_join_was_interrupted() {
+    let mut state = changed("done", "Machine/demo-kcp-84l6s", |machine| {
+        set_condition(
+            machine,
+            condition("EtcdMemberHealthy", "False", "NotHealthy", LEARNER_TO_VOTER),
+        );
+        set_condition(
+            machine,
+            condition("NodeKubeadmLabelsAndTaintsSet", "False", "NotSet", ""),
+        );
+    });
+    state.now += SignedDuration::from_mins(6);
+    let cure = blockers(&state).remove(0).cure.unwrap();
+    assert!(
+        cure.contains("lost power meanwhile, delete the Machine"),
+        "{cure}"
     );
 }
