@@ -1,11 +1,11 @@
-//! Shows progress: as bars on a terminal, and otherwise as one line per finished stage.
+//! Shows progress: as bars on a terminal, and otherwise as a line when a stage ends, and
+//! each minute until then.
 
 use std::{
     fs::File,
     io::{IsTerminal, Write},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
         mpsc::{self, RecvTimeoutError},
     },
     thread,
@@ -13,6 +13,8 @@ use std::{
 };
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
+
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// Shows the stages of a run with their duration.
 #[derive(Clone)]
@@ -75,13 +77,27 @@ impl Progress {
             ProgressBar::hidden()
         };
         Stage {
+            _reminder: (!self.terminal).then(|| self.remind(name.clone(), bar.clone(), MINUTE)),
             name,
             bar,
             progress: self.clone(),
             started: Instant::now(),
-            minutes: AtomicU64::new(0),
             open: true,
         }
+    }
+
+    /// Prints a stage and its last activity at an interval, until the result is dropped. A compiler
+    /// or a linker can be silent for many minutes.
+    fn remind(&self, name: String, bar: ProgressBar, interval: Duration) -> mpsc::Sender<()> {
+        let (running, ended) = mpsc::channel();
+        let progress = self.clone();
+        thread::spawn(move || {
+            while ended.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                let elapsed = bar.elapsed().as_secs();
+                progress.line(format!("    {elapsed:>5} s  {name}  {}", bar.message()));
+            }
+        });
+        running
     }
 
     /// Shows a bar that counts up to `total`. It is removed when dropped.
@@ -222,23 +238,14 @@ pub struct Stage {
     bar: ProgressBar,
     progress: Progress,
     started: Instant,
-    /// Full minutes at the last activity.
-    minutes: AtomicU64,
+    _reminder: Option<mpsc::Sender<()>>,
     open: bool,
 }
 
 impl Stage {
     /// Shows the current activity of the stage. Without a terminal, it is printed once a minute.
     pub fn detail(&self, text: impl Into<String>) {
-        let text = text.into();
-        let elapsed = self.started.elapsed().as_secs();
-        if !self.progress.terminal
-            && self.minutes.swap(elapsed / 60, Ordering::Relaxed) < elapsed / 60
-        {
-            self.progress
-                .line(format!("    {elapsed:>5} s  {}: {text}", self.name));
-        }
-        self.bar.set_message(text);
+        self.bar.set_message(text.into());
     }
 
     /// Ends the stage successfully and returns its duration.
@@ -276,5 +283,28 @@ impl Drop for Stage {
         if self.open {
             self.close('✗', "not finished");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{self, BufRead, BufReader},
+        os::fd::OwnedFd,
+    };
+
+    use super::*;
+
+    #[test]
+    fn repeats_a_silent_stage_until_it_ends() {
+        let (reader, writer) = io::pipe().unwrap();
+        let bar = ProgressBar::hidden().with_message("linking");
+        let running = Progress::default()
+            .with_log(OwnedFd::from(writer).into())
+            .remind("build".to_owned(), bar, Duration::from_millis(1));
+        let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
+        assert!(lines.nth(1).unwrap().ends_with("build  linking"));
+        drop(running);
+        assert!(lines.all(|line| line.ends_with("build  linking")));
     }
 }
