@@ -25,6 +25,7 @@ jobs:
         rustup toolchain install --profile minimal --component clippy,rustfmt "$(cat .ci/rust-version)"
         rustup default "$(cat .ci/rust-version)"
     - run: cargo xtask test --quick
+    - run: cargo xtask test --quick --tier api --tier simulation
   full:
     if: github.event_name == 'push'
     runs-on: [self-hosted, basalt]

@@ -1,8 +1,8 @@
 //! `cargo xtask test`: runs all tests in tiers, and prints the totals.
 //!
-//! Scenarios often wait, so the other tiers run beside them. The two tiers of scenarios run one
-//! after another, because two cores are overloaded otherwise. Builds, lint and simulation take the
-//! CPU time that remains.
+//! The tiers with real API servers run one after another, because two cores are overloaded
+//! otherwise. They often wait, so unit tests run beside them. Lint and simulation take the CPU time
+//! that remains.
 
 mod all;
 mod journal;
@@ -85,8 +85,7 @@ fn stage_name(tier: Tier) -> String {
 fn run_tiers(options: &Options, progress: &Progress) -> Result<Summary> {
     let is_quick = !options.has_slow_part();
     let prepared = preparation::prepare(options, progress)?;
-    // In a long run, the tests are built while the scenarios wait.
-    let programs = if is_quick && options.wants(Tier::Unit) {
+    let programs = if options.wants(Tier::Unit) {
         TestPrograms::build_all(progress)?
     } else {
         TestPrograms::default()
@@ -107,18 +106,11 @@ fn run_tiers(options: &Options, progress: &Progress) -> Result<Summary> {
         wanted.map(|&tier| run_tier(&tiers, tier)).collect()
     };
     let results = thread::scope(|scope| {
-        let mut results = Vec::new();
-        let lanes = if is_quick {
-            [
-                scope.spawn(|| run_lane(&[Tier::Unit])),
-                scope.spawn(|| run_lane(&[Tier::E2e, Tier::Api])),
-            ]
-        } else {
-            let scenarios = scope.spawn(|| run_lane(&[Tier::E2e, Tier::Node]));
-            results.extend(run_lane(&[Tier::Unit]));
-            [scope.spawn(|| run_lane(&[Tier::Api])), scenarios]
-        };
-        results.extend(run_lane(&[Tier::Simulation, Tier::Lint]));
+        let lanes = [
+            scope.spawn(|| run_lane(&[Tier::Unit])),
+            scope.spawn(|| run_lane(&[Tier::Api, Tier::E2e, Tier::Node])),
+        ];
+        let mut results = run_lane(&[Tier::Simulation, Tier::Lint]);
         for lane in lanes {
             results.extend(
                 lane.join()

@@ -8,8 +8,9 @@ use xtask::toolchain;
 /// Options of `cargo xtask test`.
 #[derive(Args)]
 pub struct Options {
-    /// Run what to run before each commit: lint, unit, API and simulation tests, and one cluster.
-    /// Prints failures and a summary, and writes the rest to target/test.log
+    /// Run what to run before each commit: lint, unit tests and one cluster.
+    /// Prints failures and a summary, and writes the rest to target/test.log. With --tier api or
+    /// --tier simulation, runs a short part of that tier
     #[arg(long, conflicts_with_all = ["except_quick", "soak"])]
     quick: bool,
     /// Run only what --quick leaves out
@@ -66,7 +67,8 @@ impl Options {
             _ if self.turn.is_some() => matches!(tier, Tier::E2e | Tier::Node),
             Tier::Unit => self.has_quick_part(),
             Tier::Node => self.has_slow_part(),
-            Tier::Lint | Tier::Simulation | Tier::Api | Tier::E2e => true,
+            Tier::Simulation | Tier::Api => self.has_slow_part() || self.tier.contains(&tier),
+            Tier::Lint | Tier::E2e => true,
         };
         has_tests && (self.tier.is_empty() || self.tier.contains(&tier))
     }

@@ -1,8 +1,9 @@
 //! Builds test programs, and finds their executables.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, process::Command};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
 use xtask::{command, progress::Progress};
 
 /// A program with tests, by the name of its target.
@@ -17,13 +18,45 @@ pub enum TestTarget {
 /// The test programs that are built already.
 #[derive(Default)]
 pub struct TestPrograms {
-    messages_of_cargo: String,
+    built: Vec<Artifact>,
+}
+
+/// A message of cargo about a program that it has built.
+#[derive(Deserialize)]
+struct Artifact {
+    target: Target,
+    profile: Profile,
+    manifest_path: PathBuf,
+    executable: PathBuf,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct Profile {
+    test: bool,
 }
 
 impl TestPrograms {
     /// Builds all test programs. Afterwards, no tier has to wait for cargo while clippy runs.
     pub fn build_all(progress: &Progress) -> Result<Self> {
         Self::build("all", &["--tests"], progress)
+    }
+
+    /// Returns a command for each test program. Builds them if necessary.
+    pub fn all(&self, progress: &Progress) -> Result<Vec<Command>> {
+        if self.built.is_empty() {
+            return Self::build_all(progress)?.all(progress);
+        }
+        let in_its_crate = |artifact: &Artifact| {
+            let mut tests = Command::new(&artifact.executable);
+            tests.current_dir(artifact.manifest_path.with_file_name(""));
+            tests
+        };
+        Ok(self.built.iter().map(in_its_crate).collect())
     }
 
     /// Returns the executable of a test program. Builds it if necessary.
@@ -42,9 +75,11 @@ impl TestPrograms {
     }
 
     fn find(&self, name: &str) -> Option<PathBuf> {
-        self.messages_of_cargo
-            .lines()
-            .find_map(|line| test_executable(line, name))
+        let found = self
+            .built
+            .iter()
+            .find(|artifact| artifact.target.name == name);
+        found.map(|artifact| artifact.executable.clone())
     }
 
     fn build(title: &str, selection: &[&str], progress: &Progress) -> Result<Self> {
@@ -54,38 +89,40 @@ impl TestPrograms {
         // builds do.
         cargo.args(["test", "--locked", "--workspace", "--no-run"]);
         cargo.arg("--message-format=json-render-diagnostics");
-        let messages_of_cargo = command::run_for_output(cargo.args(selection), &stage)?;
+        let messages = command::run_for_output(cargo.args(selection), &stage)?;
+        let built: Vec<_> = messages.lines().filter_map(test_program).collect();
+        ensure!(!built.is_empty(), "cargo has built no tests");
         stage.done("");
-        Ok(Self { messages_of_cargo })
+        Ok(Self { built })
     }
 }
 
-/// Returns the executable from a message of cargo, if it is about this test. Cargo also reports
-/// libraries and build scripts.
-fn test_executable(line: &str, name: &str) -> Option<PathBuf> {
-    let message: serde_json::Value = serde_json::from_str(line).ok()?;
-    (message["target"]["name"] == name)
-        .then(|| message["executable"].as_str().map(PathBuf::from))?
+/// Reads a message of cargo, which also reports libraries, build scripts and ordinary programs.
+fn test_program(line: &str) -> Option<Artifact> {
+    let artifact: Artifact = serde_json::from_str(line).ok()?;
+    artifact.profile.test.then_some(artifact)
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn finds_executable_in_messages_of_cargo() {
-        let message = |name: &str, executable: &str| {
-            format!(
-                r#"{{"reason":"compiler-artifact","target":{{"name":"{name}"}},"executable":{executable}}}"#
-            )
+    fn finds_test_programs_in_messages_of_cargo() {
+        let found = |executable: Option<&str>, is_test: bool| {
+            let message = json!({
+                "target": {"name": "site"},
+                "profile": {"test": is_test},
+                "manifest_path": "/adapter/Cargo.toml",
+                "executable": executable,
+            });
+            test_program(&message.to_string()).map(|artifact| artifact.executable)
         };
-        let found = |line: &str| test_executable(line, "conformance");
-        assert_eq!(
-            found(&message("conformance", "\"/deps/conformance-1\"")),
-            Some(PathBuf::from("/deps/conformance-1"))
-        );
-        assert_eq!(found(&message("conformance", "null")), None);
-        assert_eq!(found(&message("serde", "null")), None);
-        assert_eq!(found("not of cargo"), None);
+        assert_eq!(found(Some("/site-1"), true), Some("/site-1".into()));
+        assert_eq!(found(Some("/site"), false), None);
+        assert_eq!(found(None, false), None);
+        assert!(test_program("not of cargo").is_none());
     }
 }

@@ -13,8 +13,8 @@ const LEFT_OUT: &str = "\
 Left out by --quick:                              Run with cargo xtask test ...
   the other scenarios with memory guests          --tier e2e
   scenarios and boot scripts on real nodes        --tier node
-  the other simulated worlds                      --tier simulation
-  the simulator's page in a browser               --tier api
+  controllers in simulated worlds                 --tier simulation
+  tests with a real API server, etcd or browser   --tier api
   the minimum Rust version, examples in comments  --tier lint
   all of the above, as in CI                      --except-quick
   scenarios that take hours                       --soak";

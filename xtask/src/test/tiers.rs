@@ -171,17 +171,12 @@ impl Tiers<'_> {
     }
 
     fn unit(&self) -> Result<Tally> {
-        TestPrograms::build_all(self.progress)?;
-        let mut cargo = command::cargo();
-        cargo.args([
-            "test",
-            "--locked",
-            "--workspace",
-            "--no-fail-fast",
-            "--tests",
-            "--",
-        ]);
-        self.run_tests(cargo.args(&self.options.filter))
+        let mut tally = Tally::default();
+        for mut tests in self.programs.all(self.progress)? {
+            self.progress.line(command::display(&tests));
+            tally += self.run_tests(tests.args(&self.options.filter))?;
+        }
+        Ok(tally)
     }
 
     fn simulation(&self) -> Result<Tally> {
@@ -198,20 +193,17 @@ impl Tiers<'_> {
     }
 
     fn api(&self) -> Result<Tally> {
-        let mut tally = Tally::default();
-        if self.options.has_quick_part() {
-            let model_tests = self
-                .programs
-                .executable(Integration("conformance"), self.progress)?;
-            let mut e2e = self.prepared()?.e2e();
-            e2e.envs(GO_SETTINGS)
-                .arg("api")
-                .args(self.options.filter_arguments());
-            e2e.arg("--model-tests").arg(model_tests);
-            tally += watch(&mut e2e, "", e2e_tally, self.progress)?;
-            tally += self.boot_data()?;
-            tally += self.with_etcd()?;
-        }
+        let model_tests = self
+            .programs
+            .executable(Integration("conformance"), self.progress)?;
+        let mut e2e = self.prepared()?.e2e();
+        e2e.envs(GO_SETTINGS)
+            .arg("api")
+            .args(self.options.filter_arguments());
+        e2e.arg("--model-tests").arg(model_tests);
+        let mut tally = watch(&mut e2e, "", e2e_tally, self.progress)?;
+        tally += self.boot_data()?;
+        tally += self.with_etcd()?;
         if self.options.has_slow_part() {
             tally += self.page_of_simulator()?;
             tally += proxies::run(self)?;
