@@ -4,7 +4,7 @@
 use std::{fs, os::unix::fs::symlink};
 
 use anyhow::Result;
-use xtask::{progress::Progress, toolchain::etcd};
+use xtask::{fleet::Managers, progress::Progress, toolchain::etcd};
 
 use crate::{
     environment::{Environment, Setup},
@@ -45,4 +45,16 @@ pub async fn start_manager(environment: &mut Environment, progress: &Progress) -
         symlink(releases, environment.dir.join("etcd-releases"))?;
     }
     environment.add_managers(&[BACKUP], &Setup::default()).await
+}
+
+/// Starts another management cluster as the target of a move. clusterctl needs each provider of the
+/// source there, and an earlier scenario may have installed the add-on.
+pub async fn start_move_target(source: &Environment, progress: &Progress) -> Result<Environment> {
+    let mut target = source
+        .start_another("target", Managers::Basalt, progress)
+        .await?;
+    if source.has_manager(BACKUP) {
+        install(&mut target, progress).await?;
+    }
+    Ok(target)
 }

@@ -27,6 +27,11 @@ pub fn find<'a>(objects: &'a mut [Value], kind: &str, name: &str) -> Result<&'a 
     found.with_context(|| format!("there is no {kind} {name}"))
 }
 
+/// Returns the pool of the machines of a role.
+pub fn pool<'a>(objects: &'a mut [Value], shape: &Shape, role: Role) -> Result<&'a mut Value> {
+    find(objects, POOL.name, &shape.pool_name(role))
+}
+
 /// Returns the entries of a pool, and nothing for other objects.
 pub fn entries(object: &mut Value) -> impl Iterator<Item = &mut Value> {
     let entries = object
@@ -107,7 +112,7 @@ pub fn add_on_labels(objects: &[Value], name: &str) -> Result<Value> {
 
 /// Gives each machine of a role a [`data_disk`], which a rollout passes on.
 pub fn add_data_disks(objects: &mut [Value], shape: &Shape, role: Role) -> Result<()> {
-    for entry in entries(find(objects, POOL.name, &shape.pool_name(role))?) {
+    for entry in entries(pool(objects, shape, role)?) {
         entry["persistentDisk"] = json!([data_disk()]);
     }
     let strategy =

@@ -66,7 +66,7 @@ pub async fn render(
 
 /// Leaves the network of pods to the template. That of sandbox guests does not start if its
 /// directory has another file.
-pub fn switch_off_sandbox_network(objects: &mut [Value]) {
+fn switch_off_sandbox_network(objects: &mut [Value]) {
     let file = json!({
         "path": "/etc/cni/net.d/reserved",
         "content": "for the network plugin of the template",
@@ -78,7 +78,7 @@ pub fn switch_off_sandbox_network(objects: &mut [Value]) {
 }
 
 /// Returns the objects that templates refer to.
-pub fn site_objects(shape: &Shape, flavor: Flavor) -> Result<Vec<Value>> {
+fn site_objects(shape: &Shape, flavor: Flavor) -> Result<Vec<Value>> {
     let mut objects = shape.of_kinds(&["Namespace", "Secret", POOL.name])?;
     if flavor == Flavor::PersistentDisks {
         for entry in objects.iter_mut().flat_map(edit::entries) {

@@ -1,13 +1,15 @@
 //! The objects of a workload cluster, from each source.
 
+use std::net::Ipv4Addr;
+
 use anyhow::Result;
 use serde_json::{Value, json};
 use xtask::fleet::name;
 
 use crate::{
-    cluster::{BootFormat, Shape, Source},
+    cluster::{BootFormat, Role, Shape, Source},
     edit, example,
-    kinds::{POOL, TEMPLATE},
+    kinds::{CLUSTER, CLUSTER_RESOURCE_SET, POOL, TEMPLATE},
     published::fill,
 };
 
@@ -19,6 +21,23 @@ impl Shape {
             Source::Plain => self.plain(),
             Source::Published => self.published(),
         }
+    }
+
+    /// Returns a cluster of the class with all add-ons, and a persistent disk for each worker.
+    pub fn with_add_ons(&self, service_address: Ipv4Addr) -> Result<Vec<Value>> {
+        let mut objects = self.of_class()?;
+        for add_on in ["storage", "metallb", "network-policies"] {
+            let labels = edit::add_on_labels(&objects, add_on)?;
+            let cluster = edit::first(&mut objects, CLUSTER)?;
+            for (key, value) in labels.as_object().into_iter().flatten() {
+                cluster["metadata"]["labels"][key] = value.clone();
+            }
+        }
+        let mut production = example::in_namespace(&example::read("production", self)?, self)?;
+        objects.push(edit::first(&mut production, CLUSTER_RESOURCE_SET)?.take());
+        edit::set_variable(&mut objects, "serviceAddresses", json!([service_address]))?;
+        edit::add_data_disks(&mut objects, self, Role::Worker)?;
+        Ok(objects)
     }
 
     fn of_class(&self) -> Result<Vec<Value>> {

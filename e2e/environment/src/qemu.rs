@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use crate::{
@@ -16,6 +16,8 @@ use crate::{
 
 /// Timeout for a machine, and for the pods on it, with software emulation.
 pub const TIMEOUT: Duration = Duration::from_secs(2400);
+
+const KUBEADM_COMMANDS: [&str; 2] = ["initConfiguration", "joinConfiguration"];
 
 /// Variables for VMs that share the processors and the memory of one host.
 const SMALL_VMS: [(&str, &str); 4] = [
@@ -54,14 +56,11 @@ pub async fn render(
         &[variables, SMALL_VMS].concat(),
     )
     .await?;
-    // An emulated API server starts in three minutes, and kubeadm waits for one.
-    let timeouts =
-        json!({"kubernetesAPICallSeconds": 900, "controlPlaneComponentHealthCheckSeconds": 900});
     for config in edit::kubeadm_configs(&mut objects)
         .filter(|config| config.get("initConfiguration").is_some())
     {
-        for command in ["initConfiguration", "joinConfiguration"] {
-            config[command]["timeouts"] = timeouts.clone();
+        for command in KUBEADM_COMMANDS {
+            config[command]["timeouts"] = kubeadm_timeouts();
         }
         if shape.network.guests == Guests::Sandbox {
             // A sandbox has the clock of the host, and no program to set it.
@@ -69,4 +68,28 @@ pub async fn render(
         }
     }
     Ok(objects)
+}
+
+/// Lets kubeadm wait for an emulated control plane. The class has no variable for that.
+pub fn extend_timeouts_of_class(objects: &mut [Value]) -> Result<()> {
+    let selector = json!({
+        "apiVersion": "controlplane.cluster.x-k8s.io/v1beta2",
+        "kind": "KubeadmControlPlaneTemplate",
+        "matchResources": {"controlPlane": true},
+    });
+    let patches = KUBEADM_COMMANDS.map(|command| {
+        let path = format!("/spec/template/spec/kubeadmConfigSpec/{command}/timeouts");
+        json!({"op": "add", "path": path, "value": kubeadm_timeouts()})
+    });
+    let definition = json!({"selector": selector, "jsonPatches": patches});
+    edit::find(objects, "ClusterClass", "basalt-v1")?["spec"]["patches"]
+        .as_array_mut()
+        .context("the class has no patches")?
+        .push(json!({"name": "emulation", "definitions": [definition]}));
+    Ok(())
+}
+
+/// An emulated API server starts in three minutes, and kubeadm waits for one.
+fn kubeadm_timeouts() -> Value {
+    json!({"kubernetesAPICallSeconds": 900, "controlPlaneComponentHealthCheckSeconds": 900})
 }

@@ -1,5 +1,5 @@
 // Runs end-to-end specs of Cluster API, unchanged, in a management cluster that exists.
-// Select one with -ginkgo.focus. The variables of the templates are read from the environment.
+// Select one with -ginkgo.focus.
 package main
 
 import (

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cluster_api::v1beta2::Machine;
 use environment::{
-    Environment,
+    Environment, backup,
     cluster::{Role, Shape},
     edit,
     kinds::{self, CONTROL_PLANE, POOL, TEMPLATE},
@@ -180,9 +180,7 @@ pub async fn move_during_handover(
     for shape in shapes {
         steps::apply_as_user(environment, &with_persistent_disks(shape)?).await?;
         steps::available(environment, shape, progress).await?;
-        let mut target = environment
-            .start_another("target", Managers::Basalt, progress)
-            .await?;
+        let mut target = backup::start_move_target(environment, progress).await?;
         let mut result = hand_over(environment, &mut target, shape).await;
         if result.is_ok() {
             result = steps::delete(&mut target, shape, progress).await;

@@ -1,9 +1,8 @@
-//! A `StatefulSet` gets volumes and an external address from the add-ons of the templates, and
+//! A `StatefulSet` gets volumes and an external address from the add-ons of the class, and
 //! keeps both.
 
 use std::{
     collections::BTreeSet,
-    fs,
     net::Ipv4Addr,
     time::{Duration, Instant},
 };
@@ -11,9 +10,8 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use environment::{
     Environment,
-    cluster::Shape,
+    cluster::{Role, Shape},
     edit::{self, DATA_PATH},
-    flavor::{self, Flavor},
     kubectl::Kubectl,
     manifests, steps, wait,
 };
@@ -22,7 +20,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-use super::{placement, user::User};
+use super::{outages, placement, user::User};
 use crate::invariants;
 
 const WORKLOAD: &[u8] = include_bytes!("first_workload.yaml");
@@ -34,13 +32,11 @@ const ROLLOUT_SILENCE: Duration = Duration::from_secs(5);
 /// That time after the failure of a node, which Kubernetes needs longer to notice.
 const SILENCE: Duration = Duration::from_secs(40);
 
-/// Creates a cluster of the ClusterClass with all add-ons, replaces its workers, and powers one
-/// off.
+/// Creates a cluster with all add-ons, replaces its workers, and powers one off.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let first = shape.worker_address(20);
     let address = shape.worker_address(21);
-    let objects = render(environment, shape, first, "4").await?;
-    steps::apply_as_user(environment, &objects).await?;
+    steps::apply_as_user(environment, &shape.with_add_ons(first)?).await?;
     steps::available(environment, shape, progress).await?;
 
     let stage = progress.stage("StatefulSet behind a Service");
@@ -53,12 +49,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     stage.done(first.to_string());
 
     let stage = progress.stage("another address, and an upgrade of the add-on");
-    steps::apply_as_user(
-        environment,
-        &render(environment, shape, address, "4").await?,
-    )
-    .await?;
-    upgrade(environment, shape, &objects, progress).await?;
+    let objects = upgrade(environment, shape, shape.with_add_ons(address)?, progress).await?;
     let client = Client::new(address)?;
     ensure!(
         client.responses().await? == data,
@@ -70,7 +61,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     delay_pod_network(environment, shape).await?;
     let mut longest = Duration::ZERO;
     tokio::select! {
-        result = replace_workers(environment, shape, address) => result?,
+        result = replace_workers(environment, shape, objects) => result?,
         result = client.keep_calling(&mut longest, progress) => result?,
     }
     if longest > ROLLOUT_SILENCE {
@@ -103,33 +94,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
 
     power_off_announcer(environment, shape, &client, progress).await?;
     steps::delete(environment, shape, progress).await
-}
-
-/// Returns the objects of the cluster. Only workers have persistent disks, and their pool has a
-/// spare entry.
-async fn render(
-    environment: &Environment,
-    shape: &Shape,
-    address: Ipv4Addr,
-    cpus: &str,
-) -> Result<Vec<Value>> {
-    let addresses = format!("[{address}]");
-    let variables = [
-        ("DCS_STORAGE_PATH", DATA_PATH),
-        ("DCS_SERVICE_ADDRESSES", &addresses),
-        ("DCS_NETWORK_POLICIES", "true"),
-        ("DCS_WORKER_CPUS", cpus),
-    ];
-    let mut objects = flavor::render(environment, shape, Flavor::Topology, &variables).await?;
-    let name = format!("{}-worker-pool", shape.name);
-    let pool = objects
-        .iter_mut()
-        .find(|object| object["metadata"]["name"] == name)
-        .context("no pool of workers")?;
-    for entry in pool["spec"]["pool"].as_array_mut().into_iter().flatten() {
-        entry["persistentDisk"] = json!([edit::data_disk()]);
-    }
-    Ok(objects)
 }
 
 /// Waits until a command of kubectl prints what is expected, and returns that.
@@ -184,21 +148,22 @@ async fn check_provisioner(environment: &Environment, shape: &Shape) -> Result<(
     Ok(())
 }
 
-/// Applies manifests with another tag of the speaker, as the manual describes.
+/// Selects a copy of `MetalLB` with another version, as the manual describes. Returns the objects.
 async fn upgrade(
     environment: &mut Environment,
     shape: &Shape,
-    objects: &[Value],
+    objects: Vec<Value>,
     progress: &Progress,
-) -> Result<()> {
-    let user = User::new(environment, shape, progress)?;
-    fs::write(
-        user.dir.join("next.yaml"),
-        manifests::list(objects).replace("/speaker:", "/speaker:next-"),
+) -> Result<Vec<Value>> {
+    let labels = edit::add_on_labels(&objects, "metallb")?;
+    let version = outages::text(
+        &labels,
+        "infrastructure.cluster.x-k8s.io/service-load-balancer-version",
     )?;
-    let apply = "kubectl apply --filename next.yaml --selector \
-                 infrastructure.cluster.x-k8s.io/add-on=metallb";
-    user.run(environment, apply).await?;
+    let copy = serde_json::to_string(&objects)?.replace(version, &format!("{version}-next"));
+    let objects: Vec<Value> = serde_json::from_str(&copy)?;
+    steps::apply_as_user(environment, &objects).await?;
+    let user = User::new(environment, shape, progress)?;
     let described = user
         .run(
             environment,
@@ -212,7 +177,7 @@ async fn upgrade(
     let kubectl = Kubectl::new(environment, shape).await?;
     let speakers = "--namespace=metallb-system daemonset/speaker";
     printed(&kubectl, &format!("get {speakers} --output=wide"), |text| {
-        text.contains(":next-")
+        text.contains("-next")
     })
     .await?;
     for daemons in [
@@ -226,7 +191,7 @@ async fn upgrade(
         )
         .await?;
     }
-    Ok(())
+    Ok(objects)
 }
 
 /// Starts flannel late on new nodes, as a slow registry does. Until then such a node reaches no
@@ -261,7 +226,7 @@ async fn delay_pod_network(environment: &Environment, shape: &Shape) -> Result<(
 async fn replace_workers(
     environment: &mut Environment,
     shape: &Shape,
-    address: Ipv4Addr,
+    mut objects: Vec<Value>,
 ) -> Result<()> {
     let machines = steps::machines(environment, shape).await?;
     let old: Vec<_> = machines
@@ -269,8 +234,12 @@ async fn replace_workers(
         .filter(|machine| !machine.is_control_plane())
         .map(ResourceExt::name_any)
         .collect();
-    let mut objects = render(environment, shape, address, "2").await?;
-    objects.retain(|object| object["kind"] == "Cluster");
+    edit::override_variable(
+        &mut objects,
+        Role::Worker,
+        "size",
+        json!({"cpus": 2, "memoryMB": 8192}),
+    )?;
     steps::apply_as_user(environment, &objects).await?;
     wait::until(ROLLOUT_TIMEOUT, async || {
         environment.check_processes()?;

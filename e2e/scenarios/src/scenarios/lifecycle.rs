@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use environment::{
     Environment,
     cluster::{Role, Shape},
-    edit, kinds,
+    edit,
     network::Guests,
     steps, versions,
 };
@@ -110,11 +110,7 @@ pub async fn scale(
         let mut objects = shape.objects()?;
         edit::set_variable(&mut objects, "controlPlaneHA", true.into())?;
         edit::add_data_disks(&mut objects, &shape, Role::Worker)?;
-        let pool = edit::find(
-            &mut objects,
-            kinds::POOL.name,
-            &shape.pool_name(Role::Worker),
-        )?;
+        let pool = edit::pool(&mut objects, &shape, Role::Worker)?;
         pool["spec"]["pool"] = edit::entries(pool).take(3).map(Value::take).collect();
         steps::apply_as_user(environment, &objects).await?;
         steps::available(environment, &shape, progress).await?;

@@ -1,5 +1,7 @@
 //! Asks real nodes what runs on them. After a fault, the API server still has the earlier state.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps};
 use k8s_openapi::api::core::v1::Pod;
@@ -33,6 +35,22 @@ pub async fn on_which(
     Ok(found)
 }
 
+/// Returns the IDs of the containers that run on nodes.
+pub async fn containers(
+    environment: &Environment,
+    shape: &Shape,
+    nodes: &[String],
+) -> Result<BTreeSet<String>> {
+    let list = "ctr --namespace k8s.io tasks list | grep RUNNING";
+    let mut found = BTreeSet::new();
+    for node in nodes {
+        let tasks = steps::run_on(environment, shape, node, list).await?;
+        let ids = tasks.lines().filter_map(|line| line.split(' ').next());
+        found.extend(ids.map(str::to_owned));
+    }
+    Ok(found)
+}
+
 /// Checks that each pod is ready, and that its containers run. A pod that has ended does not count,
 /// because an evicted one remains beside its successor.
 pub async fn check_pods(environment: &Environment, shape: &Shape) -> Result<()> {
@@ -45,11 +63,7 @@ pub async fn check_pods(environment: &Environment, shape: &Shape) -> Result<()> 
         .await?
         .run(&get, None)
         .await?;
-    let mut running = String::new();
-    for node in names(environment, shape).await? {
-        let list = "ctr --namespace k8s.io tasks list | grep RUNNING";
-        running += &steps::run_on(environment, shape, &node, list).await?;
-    }
+    let running = containers(environment, shape, &names(environment, shape).await?).await?;
     let mut pods = serde_json::from_str::<ObjectList<Pod>>(&listed)?.items;
     pods.retain(|pod| !runs(pod, &running));
     let names: Vec<_> = pods.iter().map(ResourceExt::name_any).collect();
@@ -57,7 +71,7 @@ pub async fn check_pods(environment: &Environment, shape: &Shape) -> Result<()> 
     Ok(())
 }
 
-fn runs(pod: &Pod, running: &str) -> bool {
+fn runs(pod: &Pod, running: &BTreeSet<String>) -> bool {
     let status = pod.status.clone().unwrap_or_default();
     let mut conditions = status.conditions.iter().flatten();
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")

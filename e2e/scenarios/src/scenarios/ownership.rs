@@ -9,7 +9,7 @@ use environment::{
     cluster::{Role, Shape},
     kinds, steps, wait,
 };
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::ListParams;
 use reqwest::Method;
 use serde_json::{Value, json};
 use xtask::progress::Progress;
@@ -96,18 +96,13 @@ async fn remove_worker_until(
     shape: &mut Shape,
     reason: &str,
 ) -> Result<()> {
-    let api = |kind| kinds::api(&environment.management.client, &shape.namespace, kind);
-    let deployments = api(kinds::MACHINE_DEPLOYMENT);
-    let machines = api(kinds::DCS_MACHINE);
     shape.workers -= 1;
-    let replicas = Patch::Merge(json!({"spec": {"replicas": shape.workers}}));
-    deployments
-        .patch(
-            &shape.group_name(Role::Worker),
-            &PatchParams::default(),
-            &replicas,
-        )
-        .await?;
+    steps::set_replicas(environment, shape, Role::Worker, shape.workers).await?;
+    let machines = kinds::api(
+        &environment.management.client,
+        &shape.namespace,
+        kinds::DCS_MACHINE,
+    );
     wait::until(TIMEOUT, async || {
         let mut deleted = machines.list(&ListParams::default()).await?.items;
         deleted.retain(|machine| machine.metadata.deletion_timestamp.is_some());

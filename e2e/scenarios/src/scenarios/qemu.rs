@@ -101,8 +101,9 @@ pub async fn node_image(
         let template =
             vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
         let mirror = Mirror::start(environment.network).await?;
-        let mut objects = with_emulated_workers(shape, &mirror, &template)?;
-        set_worker_disks(&mut objects, &[DATA_PATH])?;
+        let mut objects = shape.objects()?;
+        emulate(&mut objects, shape, Role::Worker, &mirror, &template)?;
+        set_worker_disks(&mut objects, shape, &[DATA_PATH])?;
         let control_plane = shape.first_control_plane_node();
         let worker = shape.first_worker_node();
         create(environment, shape, &objects, progress).await?;
@@ -190,12 +191,17 @@ pub async fn plain_image(
     for shape in shapes {
         let debian = vm_template::import(environment, shape, "debian", "bios", progress).await?;
         let mirror = Mirror::start(environment.network).await?;
-        let mut objects = with_emulated_workers(shape, &mirror, &debian)?;
+        let mut objects = shape.objects()?;
+        emulate(&mut objects, shape, Role::Worker, &mirror, &debian)?;
         // Only disks of a pool have a bus of their own. Equal sizes leave the serial numbers to
         // distinguish them.
         let disks = json!({"containerdGB": 0, "kubeletGB": 0});
         edit::override_variable(&mut objects, Role::Worker, "disks", disks)?;
-        set_worker_disks(&mut objects, &["/var/lib/containerd", "/var/lib/kubelet"])?;
+        set_worker_disks(
+            &mut objects,
+            shape,
+            &["/var/lib/containerd", "/var/lib/kubelet"],
+        )?;
         let worker = shape.first_worker_node();
         create(environment, shape, &objects, progress).await?;
         let plain = [
@@ -234,7 +240,9 @@ pub async fn published(
         let template =
             vm_template::import(environment, shape, "basalt-node", "bios", progress).await?;
         let mut objects = shape.objects()?;
-        let worker = worker_template(&mut objects)?;
+        let name = format!("{}-worker-template", shape.name);
+        let worker =
+            &mut edit::find(&mut objects, kinds::TEMPLATE.name, &name)?["spec"]["template"]["spec"];
         worker["vmTemplateName"] = json!(template);
         worker["vmConfig"]["dcsMachineCpuSpec"]["quantity"] = json!(1);
         steps::apply_as_user(environment, &objects).await?;
@@ -265,9 +273,14 @@ pub async fn published(
     Ok(())
 }
 
-/// Returns a cluster of the class whose workers have a VM template, and reach only a mirror.
-fn with_emulated_workers(shape: &Shape, mirror: &Mirror, template: &str) -> Result<Vec<Value>> {
-    let mut objects = shape.objects()?;
+/// Gives the machines of a role a VM template, and a mirror as their only registry.
+pub fn emulate(
+    objects: &mut [Value],
+    shape: &Shape,
+    role: Role,
+    mirror: &Mirror,
+    template: &str,
+) -> Result<()> {
     for (name, value) in [
         (
             "versions",
@@ -277,7 +290,7 @@ fn with_emulated_workers(shape: &Shape, mirror: &Mirror, template: &str) -> Resu
             "boot",
             json!({"format": name(shape.boot), "mediaLayout": "ConfigDrive"}),
         ),
-        ("size", json!({"cpus": 2, "memoryMB": 2048})),
+        ("size", json!({"cpus": 2, "memoryMB": 3072})),
         (
             "registry",
             json!({"name": mirror.host(), "ca": mirror.certificate}),
@@ -285,31 +298,16 @@ fn with_emulated_workers(shape: &Shape, mirror: &Mirror, template: &str) -> Resu
         ("timeServers", json!([shape.network.site_address()])),
         ("sshKeys", json!([shape.variables()["DCS_SSH_KEY"]])),
     ] {
-        edit::override_variable(&mut objects, Role::Worker, name, value)?;
+        edit::override_variable(objects, role, name, value)?;
     }
-    Ok(objects)
-}
-
-/// Returns the object of a kind that belongs to the workers.
-fn of_workers<'a>(objects: &'a mut [Value], kind: &str) -> Result<&'a mut Value> {
-    let is_of_workers = |object: &Value| {
-        object["metadata"]["name"]
-            .as_str()
-            .is_some_and(|name| name.contains("-worker"))
-    };
-    let found = objects
-        .iter_mut()
-        .find(|object| object["kind"] == kind && is_of_workers(object));
-    found.with_context(|| format!("the workers have no {kind}"))
-}
-
-fn worker_template(objects: &mut [Value]) -> Result<&mut Value> {
-    Ok(&mut of_workers(objects, kinds::TEMPLATE.name)?["spec"]["template"]["spec"])
+    // On a slow host, an emulated boot takes longer than the health check allows.
+    edit::group(objects, role)?["healthCheck"] = json!({"enabled": false});
+    Ok(())
 }
 
 /// Leaves one entry in the pool of the workers, with a persistent SCSI disk for each path.
-fn set_worker_disks(objects: &mut [Value], paths: &[&str]) -> Result<()> {
-    let entries = of_workers(objects, kinds::POOL.name)?["spec"]["pool"]
+fn set_worker_disks(objects: &mut [Value], shape: &Shape, paths: &[&str]) -> Result<()> {
+    let entries = edit::pool(objects, shape, Role::Worker)?["spec"]["pool"]
         .as_array_mut()
         .context("a pool without entries")?;
     entries.truncate(1);
@@ -382,7 +380,7 @@ async fn expand_disk(
     progress: &Progress,
 ) -> Result<()> {
     let stage = progress.stage(format!("expansion of the disk of {node}"));
-    let pool = of_workers(objects, kinds::POOL.name)?;
+    let pool = edit::pool(objects, shape, Role::Worker)?;
     pool["spec"]["pool"][0]["persistentDisk"][0]["quantityGB"] = json!(20);
     steps::apply_as_user(environment, std::slice::from_ref(pool)).await?;
     let command = format!("[ $(df --output=size -BG {DATA_PATH} | tr -dc 0-9) -ge 19 ]");

@@ -70,7 +70,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 61,
             control_plane: 3,
             workers: 0,
-            ..Cluster::TEMPLATE
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Remediation.run(context)),
@@ -81,7 +81,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 62,
             control_plane: 1,
             workers: 0,
-            ..Cluster::TEMPLATE
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Adoption.run(context)),
@@ -92,7 +92,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 63,
             control_plane: 3,
             workers: 1,
-            ..Cluster::TEMPLATE
+            ..Cluster::CLASS
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::ClusterApiSpecs])],
         function: |context| Box::pin(Spec::Drain.run(context)),
@@ -330,7 +330,7 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             ..Cluster::TEMPLATE
         }],
-        variants: &[Variant::sandbox(When::Always)],
+        variants: &[Variant::sandbox(When::InTurn)],
         function: all_clusters!(default_template::run),
     },
     Scenario {
@@ -485,7 +485,8 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 31,
             control_plane: 1,
             workers: 0,
-            ..Cluster::TEMPLATE
+            namespace: "emulated",
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::NodeImage])],
         function: one_cluster!(recovery::on_node_image),
@@ -497,14 +498,17 @@ pub const SCENARIOS: &[Scenario] = &[
                 index: 10,
                 control_plane: 1,
                 workers: 1,
-                ..Cluster::PUBLISHED
+                namespace: "itself",
+                ..Cluster::CLASS
             },
             Cluster {
                 index: 11,
                 control_plane: 1,
                 workers: 1,
                 namespace: "cpaas-system-1",
-                ..Cluster::PUBLISHED
+                // The registry of the site lacks the released image of keepalived.
+                endpoint: Endpoint::LoadBalancer,
+                ..Cluster::CLASS
             },
         ],
         variants: &[Variant::sandbox(When::Soak).needing(&[
@@ -696,7 +700,8 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 66,
             control_plane: 1,
             workers: 2,
-            ..Cluster::TEMPLATE
+            namespace: "workload",
+            ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns])],
         function: one_cluster!(first_workload::run),

@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, mem, slice, time::Duration};
 
 use anyhow::{Context, Result};
 use cluster_api::v1beta2::Machine;
-use environment::{Environment, cluster::Shape, edit, kinds, process, steps, wait};
+use environment::{Environment, backup, cluster::Shape, edit, kinds, process, steps, wait};
 use kube::ResourceExt;
 use reqwest::Method;
 use serde_json::{Value, json};
-use xtask::{fleet::Managers, progress::Progress};
+use xtask::progress::Progress;
 
 use crate::{
     invariants,
@@ -199,11 +199,9 @@ impl<'a> World<'a> {
         self.await_standstill().await?;
         let target = match &mut self.other {
             Some(other) => other,
-            None => self.other.insert(
-                self.environment
-                    .start_another("target", Managers::Basalt, self.progress)
-                    .await?,
-            ),
+            None => self
+                .other
+                .insert(backup::start_move_target(self.environment, self.progress).await?),
         };
         let source = &*self.environment;
         let mut command = source.clusterctl.command(

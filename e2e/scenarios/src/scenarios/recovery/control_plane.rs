@@ -3,23 +3,16 @@
 use std::fs;
 
 use anyhow::Result;
-use environment::{
-    Environment,
-    steps::{self, run_on},
-};
+use environment::{Environment, steps::run_on};
 use reqwest::Method;
 use serde_json::json;
 
-use crate::scenarios::user::User;
+use crate::scenarios::{nodes, user::User};
 
 pub async fn control_plane_vms(environment: &Environment, user: &User<'_>) -> Result<Vec<String>> {
-    let vms = steps::vms(environment, &user.shape).await?;
-    Ok(vms
-        .iter()
-        .filter_map(|vm| vm["name"].as_str())
-        .filter(|name| name.contains("-cp-"))
-        .map(str::to_owned)
-        .collect())
+    let mut names = nodes::names(environment, &user.shape).await?;
+    names.retain(|name| name.contains("-cp-"));
+    Ok(names)
 }
 
 /// Deletes all control plane VMs at the site but the first ones.

@@ -19,7 +19,7 @@ use environment::{
     steps::{self, run_on},
     vm_template,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::process::Command;
 use xtask::progress::Progress;
 
@@ -27,7 +27,7 @@ use self::{
     control_plane::{control_plane_vms, etcdctl, lose_vms},
     data::{expect, newest_snapshot, write},
 };
-use super::{clusterctl, idle, lost_quorum, user::User, workload};
+use super::{clusterctl, idle, lost_quorum, nodes, qemu::emulate, user::User, workload};
 use crate::{effects::BACKUP_EFFECTS, invariants};
 
 pub use self::{obstacles::with_obstacles, rehearsal::rehearse};
@@ -219,8 +219,7 @@ pub async fn take_over(
     steps::delete(environment, shape, progress).await
 }
 
-/// A cluster of the default template loses its control plane, and is restored on a real VM with the
-/// node image.
+/// A cluster loses its control plane, and is restored on a real VM with the node image.
 pub async fn on_node_image(
     environment: &mut Environment,
     shape: &Shape,
@@ -228,7 +227,8 @@ pub async fn on_node_image(
 ) -> Result<()> {
     let image = vm_template::import(environment, shape, "basalt-node", "bios", progress).await?;
     let mirror = Mirror::start(environment.network).await?;
-    let objects = qemu::render(environment, shape, &mirror, &image).await?;
+    let mut objects = shape.objects()?;
+    qemu::extend_timeouts_of_class(&mut objects)?;
     steps::apply_as_user(environment, &objects).await?;
     steps::available(environment, shape, progress).await?;
     let mut user = User::new(environment, shape, progress)?;
@@ -242,26 +242,8 @@ pub async fn on_node_image(
 
     // The first machine is a sandbox, which saves ten minutes of emulation.
     lose_vms(environment, &user, 0).await?;
-    let control_plane = objects
-        .iter()
-        .find(|object| object["kind"] == "KubeadmControlPlane");
-    let mut control_plane = control_plane
-        .context("the template has no control plane")?
-        .clone();
-    let reference =
-        &mut control_plane["spec"]["machineTemplate"]["spec"]["infrastructureRef"]["name"];
-    let is_named = |object: &&Value| {
-        object["kind"] == "DCSMachineTemplate" && object["metadata"]["name"] == *reference
-    };
-    let mut template = objects
-        .iter()
-        .find(is_named)
-        .context("the control plane has no template")?
-        .clone();
-    *reference = json!(format!("{}-node-image", shape.name));
-    template["metadata"]["name"] = reference.clone();
-    template["spec"]["template"]["spec"]["vmTemplateName"] = json!(image);
-    steps::apply_as_user(environment, &[template, control_plane]).await?;
+    emulate(&mut objects, shape, Role::ControlPlane, &mirror, &image)?;
+    steps::apply_as_user(environment, &objects).await?;
     user.follow(environment, "--snapshot latest").await?;
     expect(environment, shape, &["before"]).await?;
     let vms = steps::vms(environment, shape).await?;
@@ -404,21 +386,7 @@ async fn revision(environment: &Environment, shape: &Shape) -> Result<u64> {
 
 /// Returns the IDs of the containers that run on the workers.
 async fn containers(environment: &Environment, shape: &Shape) -> Result<BTreeSet<String>> {
-    let mut found = BTreeSet::new();
-    for number in 1..=shape.workers {
-        let list = "ctr --namespace k8s.io tasks list | grep RUNNING";
-        let tasks = run_on(
-            environment,
-            shape,
-            &format!("{}-worker-{number}", shape.name),
-            list,
-        )
-        .await?;
-        found.extend(
-            tasks
-                .lines()
-                .filter_map(|line| Some(line.split(' ').next()?.to_owned())),
-        );
-    }
-    Ok(found)
+    let mut workers = nodes::names(environment, shape).await?;
+    workers.retain(|name| name.contains("-worker-"));
+    nodes::containers(environment, shape, &workers).await
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_api::v1beta2::Machine;
 use controlplane_kubeadm::rotation::EFFECTS;
 use environment::{
-    Environment,
+    Environment, backup,
     cluster::{Role, Shape},
     edit,
     kubectl::Kubectl,
@@ -207,9 +207,7 @@ pub async fn moved_and_aborted(
     progress: &Progress,
 ) -> Result<()> {
     steps::create(environment, shape, progress).await?;
-    let mut target = environment
-        .start_another("rotated", Managers::Basalt, progress)
-        .await?;
+    let mut target = backup::start_move_target(environment, progress).await?;
     let name = &shape.name;
     let kubeconfig = target.management.kubeconfig.clone();
     let result = async {

@@ -7,13 +7,9 @@ mod owner;
 use std::{fs, time::Instant};
 
 use anyhow::{Context, Result, ensure};
-use environment::{
-    Environment,
-    cluster::{Role, Shape},
-    edit, example, kinds, steps,
-};
+use environment::{Environment, cluster::Shape, edit, steps};
 use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use serde_json::{Value, json};
+use serde_json::json;
 use xtask::progress::Progress;
 
 use self::{
@@ -29,8 +25,12 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     let all = Fault::all();
     let faults = seeds::cases(&all)?;
     let address = shape.worker_address(20);
-    let mut objects = objects(shape)?;
-    edit::set_variable(&mut objects, "serviceAddresses", json!([address]))?;
+    let mut objects = shape.with_add_ons(address)?;
+    edit::set_variable(
+        &mut objects,
+        "disks",
+        json!({"containerdGB": 3, "etcdGB": 1}),
+    )?;
     steps::apply_as_user(environment, &objects).await?;
     steps::available(environment, shape, progress).await?;
     let journal = Journal::start(environment, shape, address).await?;
@@ -76,24 +76,6 @@ async fn save_logs(environment: &Environment, shape: &Shape) -> Result<()> {
         fs::write(file, logs.unwrap_or_else(|error| format!("{error:#}")))?;
     }
     Ok(())
-}
-
-fn objects(shape: &Shape) -> Result<Vec<Value>> {
-    let mut objects = shape.objects()?;
-    for add_on in ["storage", "metallb", "network-policies"] {
-        let labels = edit::add_on_labels(&objects, add_on)?;
-        let cluster = edit::first(&mut objects, kinds::CLUSTER)?;
-        json_patch::merge(&mut cluster["metadata"]["labels"], &labels);
-    }
-    let mut production = example::in_namespace(&example::read("production", shape)?, shape)?;
-    objects.push(edit::first(&mut production, kinds::CLUSTER_RESOURCE_SET)?.take());
-    edit::add_data_disks(&mut objects, shape, Role::Worker)?;
-    edit::set_variable(
-        &mut objects,
-        "disks",
-        json!({"containerdGB": 3, "etcdGB": 1}),
-    )?;
-    Ok(objects)
 }
 
 /// Returns what happened, and how long the recovery took after the end of the fault.

@@ -1,4 +1,4 @@
-//! Runs Cluster API's end-to-end specs with the templates of a release.
+//! Runs Cluster API's end-to-end specs with the class of a release.
 //! `e2e/toolchain/cluster-api-specs` calls them.
 
 use std::{convert::Infallible, fs, time::Duration};
@@ -6,8 +6,8 @@ use std::{convert::Infallible, fs, time::Duration};
 use anyhow::{Result, ensure};
 use environment::{
     Environment,
-    cluster::Shape,
-    flavor::{self, Flavor},
+    cluster::{Role, Shape},
+    edit,
     process::Process,
     steps, wait,
 };
@@ -22,7 +22,7 @@ use tokio::process::Command;
 use xtask::{providers::PROVIDERS, toolchain::cluster_api};
 
 use super::clean_up::namespace_deleted;
-use crate::scenarios::scenario::ScenarioContext;
+use crate::scenarios::{outages::text, scenario::ScenarioContext};
 
 /// Timeout of a spec. Each of its steps has a shorter one.
 const TIMEOUT: Duration = Duration::from_secs(3600);
@@ -83,8 +83,7 @@ impl Spec {
             ))
             .envs(
                 ["HOME", "XDG_CONFIG_HOME", "TMPDIR"].map(|variable| (variable, &environment.dir)),
-            )
-            .envs(shape.variables());
+            );
         let stage = progress.stage(name);
         let spec = async {
             Process::start(name, &mut command, environment.logs())?
@@ -110,7 +109,7 @@ impl Spec {
         Ok(())
     }
 
-    /// Adds a flavor to the release: the Secret and the pools, and one of the templates.
+    /// Adds a flavor to the release: the Secret, the class and the basic example.
     fn write_template(self, environment: &Environment, shape: &Shape) -> Result<()> {
         let [.., dcs] = &PROVIDERS;
         let release = environment
@@ -118,27 +117,21 @@ impl Spec {
             .join("releases/repository")
             .join(dcs.label)
             .join(dcs.version()?);
+        let mut objects = shape.objects()?;
+        objects.retain(|object| object["kind"] != "Namespace");
         let mut documents = Vec::new();
-        for object in flavor::site_objects(shape, Flavor::Default)?
-            .iter()
-            .filter(|object| object["kind"] != "Namespace")
-        {
-            documents.push(serde_saphyr::to_string(object)?);
-        }
         if self == Self::Remediation {
             // Two health checks of one Machine would overwrite each other's result.
-            let template = fs::read_to_string(release.join("cluster-template.yaml"))?;
-            let others = template
-                .split("\n---\n")
-                .filter(|text| !text.contains("\nkind: MachineHealthCheck\n"));
-            documents.extend(others.map(str::to_owned));
+            edit::group(&mut objects, Role::ControlPlane)?["healthCheck"] =
+                json!({"enabled": false});
             documents.push(fs::read_to_string(
                 cluster_api::source()?.join(HEALTH_CHECK),
             )?);
-        } else {
-            documents.push(fs::read_to_string(
-                release.join("cluster-template-topology.yaml"),
-            )?);
+        }
+        for mut object in objects {
+            let name = text(&object["metadata"], "name")?.replace(&shape.name, "${CLUSTER_NAME}");
+            object["metadata"]["name"] = json!(name);
+            documents.push(serde_saphyr::to_string(&object)?);
         }
         Ok(fs::write(
             release.join(format!("cluster-template-{}.yaml", self.name())),
