@@ -129,9 +129,19 @@ pub async fn check_shutdown(environment: &Environment, shape: &Shape, node: &str
     )
     .await;
     noted.context("the shutdown has not run the preStop hook of a pod")?;
+    // Kubernetes has evicted the pod if the emulated reboot took more than five minutes.
     Kubectl::new(environment, shape)
         .await?
-        .run(&["delete", "pod", "hardened", "--wait=false"], None)
+        .run(
+            &[
+                "delete",
+                "pod",
+                "hardened",
+                "--wait=false",
+                "--ignore-not-found",
+            ],
+            None,
+        )
         .await
         .map(drop)
 }
