@@ -86,6 +86,15 @@ pub const FILES: &[RootFile] = &[
         0o644,
         include_str!("rootfs/containerd.service"),
     ),
+    // Sandboxes stand for the node image, so they test its answer to a full disk.
+    file(
+        "usr/lib/systemd/system/containerd.service.d/reserve.conf",
+        0o644,
+        include_str!(concat!(
+            "../../../../../infra-dcs/image/common/mkosi.extra/",
+            "usr/lib/systemd/system/containerd.service.d/reserve.conf"
+        )),
+    ),
     file(
         "etc/containerd/config.toml",
         0o644,
