@@ -18,6 +18,7 @@ use crate::{
     report,
     server::{probe, serve},
     session::Sessions,
+    vms,
     vrm::{Rate, certificates},
 };
 
@@ -114,6 +115,17 @@ enum Command {
     Orphans {
         #[command(flatten)]
         options: orphans::Options,
+        #[command(flatten)]
+        client: Client,
+    },
+    /// Print the VMs and the marked volumes of a site in JSON, or start, stop or delete some
+    ///
+    /// `basalt-install` uses this command for a cluster whose providers no longer run. It changes
+    /// only what has a mark of this provider. While a provider manages a VM, delete its Machine
+    /// instead.
+    Vms {
+        #[command(flatten)]
+        options: vms::Options,
         #[command(flatten)]
         client: Client,
     },
@@ -228,6 +240,9 @@ pub async fn run(cli: Cli) -> Result<(), Error> {
             .await
             .map_err(Error::Input),
         Command::Inventory { options, client } => names::run(&options, &client.sessions()?)
+            .await
+            .map_err(Error::Input),
+        Command::Vms { options, client } => vms::run(&options, &client.sessions()?)
             .await
             .map_err(Error::Input),
         Command::Certificate { url, output } => check::certificates::show(&url, output)

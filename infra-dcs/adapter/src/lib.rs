@@ -22,4 +22,5 @@ mod server;
 pub mod service;
 pub mod session;
 pub mod task_tracker;
+mod vms;
 pub mod vrm;

@@ -13,8 +13,9 @@ use crate::{
     inventory,
     output::{Output, print},
     secret::Secret,
+    service::rules::check_drs_enabled,
     session::{Session, Sessions},
-    vrm::wire::NamedObject,
+    vrm::{path_of, wire::NamedObject},
 };
 
 /// Each folder costs a call, so the folders of a site with more are not listed.
@@ -80,8 +81,31 @@ async fn read(session: &Session) -> Result<BTreeMap<&'static str, BTreeSet<Strin
             datastores.into_iter().map(|store| store.name).collect(),
         ),
     ]);
+    lists.extend(
+        with_drs(session)
+            .await
+            .map(|names| ("drsComputeClusters", names)),
+    );
     lists.extend(folders(session).await.map(|paths| ("folders", paths)));
     Ok(lists)
+}
+
+/// Returns the compute clusters that can keep three VMs on different hosts, if that is known.
+async fn with_drs(session: &Session) -> Option<BTreeSet<String>> {
+    let hosts = inventory::hosts(session).await.ok()?;
+    let mut names = BTreeSet::new();
+    for cluster in inventory::compute_clusters(session).await.ok()? {
+        let detail = session
+            .vrm
+            .get(&path_of(&cluster.urn).ok()?, &[])
+            .await
+            .ok()?;
+        let own = hosts.iter().filter(|host| host.cluster_urn == cluster.urn);
+        if own.count() >= 3 && check_drs_enabled(&detail).is_ok() {
+            names.insert(cluster.name);
+        }
+    }
+    Some(names)
 }
 
 /// Returns the paths of all folders, or `None` if they are unknown. Clusters work without a folder.

@@ -410,7 +410,7 @@ async fn compare_rules(
 
 /// Returns whether a rule is named as those of a control plane, `capi-<namespace>-<cluster>-cp`, or
 /// of workers, `capi-<namespace>_<deployment>`. Names in Kubernetes have no underscore.
-fn is_rule_name(name: &str) -> bool {
+pub(crate) fn is_rule_name(name: &str) -> bool {
     name.strip_prefix("capi-")
         .is_some_and(|rest| rest.ends_with("-cp") || rest.contains('_'))
 }

@@ -7,6 +7,7 @@ resources:
 - ../webhook
 - ../certmanager
 - class-policy.yaml
+- protection-policy.yaml
 labels:
 - pairs:
     cluster.x-k8s.io/provider: infrastructure-dcs

@@ -7,18 +7,13 @@ mod hot_plug;
 mod request;
 mod source;
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use dcs_proto::{
-    MachineError,
-    error::Reason,
-    v1::{Task, TaskState},
-};
+use dcs_proto::{MachineError, error::Reason, v1::Task};
 use reqwest::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use self::source::Source;
 use crate::{
@@ -30,12 +25,6 @@ use crate::{
     vrm::{codes, path_of, wire},
 };
 
-/// Timeout of a task. The hosts copy the whole disk.
-const TASK_LIMIT: Duration = Duration::from_secs(4 * 3600);
-/// Minimum interval between two reads of a task.
-const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum interval between two reads of a task.
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum length of a name at the site.
 const MAX_NAME: usize = 256;
 
@@ -264,7 +253,7 @@ impl<R: FnMut(String)> Import<'_, R> {
     /// Waits for the end of an import. If it fails, nothing of it must remain: machines would be
     /// cloned from it.
     async fn finish(&mut self, urn: &str, task: Task) -> Result<Template, MachineError> {
-        let ended = wait(self.session, task, &mut self.report).await;
+        let ended = tasks::wait(self.session, task, &mut self.report).await;
         let failure = if let Some(failure) = ended.map_err(may_continue)? {
             failure
         } else {
@@ -291,7 +280,7 @@ impl<R: FnMut(String)> Import<'_, R> {
             .await
         {
             Err(error) if codes::is(&error, codes::done::MACHINE_GONE) => Ok(()),
-            sent => wait(
+            sent => tasks::wait(
                 self.session,
                 tasks::started(self.session, &sent?, urn),
                 |_| {},
@@ -341,34 +330,6 @@ fn has_failed(template: &Value) -> bool {
         && template["vmConfig"]["disks"]
             .as_array()
             .is_none_or(Vec::is_empty)
-}
-
-/// Waits until a task has ended, and reports each tenth of its progress. Returns its failure.
-async fn wait(
-    session: &Session,
-    mut task: Task,
-    mut report: impl FnMut(String),
-) -> Result<Option<MachineError>, MachineError> {
-    let begun = Instant::now();
-    while task.state() == TaskState::Running {
-        if begun.elapsed() > TASK_LIMIT {
-            return Err(MachineError::new(
-                Reason::OutcomeUnknown,
-                format!("the site did not finish task {}", task.id),
-            ));
-        }
-        tokio::time::sleep((begun.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
-        let before = task.progress;
-        task = tasks::read(session, &task.id).await?;
-        if task.progress / 10 > before / 10 {
-            report(format!(
-                "{:3} % after {} s",
-                task.progress,
-                begun.elapsed().as_secs()
-            ));
-        }
-    }
-    Ok(task.failure.as_ref().map(MachineError::from))
 }
 
 /// Adds the cure to an error after which the site may still import the template.

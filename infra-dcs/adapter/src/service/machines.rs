@@ -455,7 +455,7 @@ pub(super) async fn find(
     Ok(FindMachinesResponse { machines })
 }
 
-pub(super) async fn power_on(
+pub(crate) async fn power_on(
     session: &Session,
     request: PowerOnRequest,
 ) -> Result<Task, MachineError> {
@@ -472,7 +472,7 @@ pub(super) async fn power_on(
     )
 }
 
-pub(super) async fn power_off(
+pub(crate) async fn power_off(
     session: &Session,
     request: PowerOffRequest,
 ) -> Result<Task, MachineError> {
@@ -514,7 +514,7 @@ pub(super) async fn reset(
     ))
 }
 
-pub(super) async fn delete(
+pub(crate) async fn delete(
     session: &Session,
     request: DeleteMachineRequest,
 ) -> Result<Task, MachineError> {

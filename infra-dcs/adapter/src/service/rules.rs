@@ -95,7 +95,7 @@ pub(super) async fn put(
     read(session, &request.compute_cluster_urn, &request.name).await
 }
 
-pub(super) async fn delete(
+pub(crate) async fn delete(
     session: &Session,
     request: DeleteExclusionRuleRequest,
 ) -> Result<DeleteExclusionRuleResponse, MachineError> {

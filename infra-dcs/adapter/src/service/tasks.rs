@@ -22,6 +22,8 @@ use crate::{
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum interval between two polls of the running tasks.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Time for which a command waits for a task. In an import, the hosts copy a whole disk.
+const TASK_LIMIT: Duration = Duration::from_secs(4 * 3600);
 /// Number of running tasks from which they are polled with at most one of [`POLL_SHARE`] requests
 /// that the rate allows.
 const MANY_TASKS: usize = 3;
@@ -110,6 +112,34 @@ pub(crate) async fn read(session: &Session, path: &str) -> Result<Task, MachineE
         }
         Err(error) => Err(error),
     }
+}
+
+/// Waits until a task has ended, and reports each tenth of its progress. Returns its failure.
+pub(crate) async fn wait(
+    session: &Session,
+    mut task: Task,
+    mut report: impl FnMut(String),
+) -> Result<Option<MachineError>, MachineError> {
+    let begun = Instant::now();
+    while task.state() == TaskState::Running {
+        if begun.elapsed() > TASK_LIMIT {
+            return Err(MachineError::new(
+                Reason::OutcomeUnknown,
+                format!("the site did not finish task {}", task.id),
+            ));
+        }
+        tokio::time::sleep((begun.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
+        let before = task.progress;
+        task = read(session, &task.id).await?;
+        if task.progress / 10 > before / 10 {
+            report(format!(
+                "{:3} % after {} s",
+                task.progress,
+                begun.elapsed().as_secs()
+            ));
+        }
+    }
+    Ok(task.failure.as_ref().map(MachineError::from))
 }
 
 fn translate(path: &str, task: &wire::Task) -> Task {

@@ -128,7 +128,7 @@ fn check_reusable(volume: &wire::Volume, owner: &Owner) -> Result<(), MachineErr
 /// Whether a disk of a VM is a volume that must survive the VM: it has the custom properties of
 /// this service, or a name that a disk pool generates. The independent and persistent flags are not
 /// sufficient: on block storage, all disks have them.
-pub(super) async fn must_survive_vm(
+pub(crate) async fn must_survive_vm(
     session: &Session,
     disk: &wire::Disk,
 ) -> Result<bool, MachineError> {
@@ -388,7 +388,7 @@ pub(super) async fn attach(
     }
 }
 
-pub(super) async fn detach(
+pub(crate) async fn detach(
     session: &Session,
     request: DetachVolumeRequest,
 ) -> Result<Task, MachineError> {
@@ -406,7 +406,7 @@ pub(super) async fn detach(
     )
 }
 
-pub(super) async fn delete(
+pub(crate) async fn delete(
     session: &Session,
     request: DeleteVolumeRequest,
 ) -> Result<Task, MachineError> {

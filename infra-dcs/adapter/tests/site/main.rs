@@ -19,6 +19,7 @@ mod rules;
 mod share;
 mod stub;
 mod tasks;
+mod vms;
 mod volumes;
 
 use std::num::NonZeroU32;

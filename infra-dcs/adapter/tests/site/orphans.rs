@@ -33,7 +33,7 @@ fn input() -> [Value; 4] {
     ]
 }
 
-fn site(call: &Call) -> Option<Reply> {
+pub fn site(call: &Call) -> Option<Reply> {
     let vm = |id: u8, machine: &str, uid: &str, management: &str| {
         let attempt = format!("{id}{id}aabbcc-0000");
         let mark = format!(
