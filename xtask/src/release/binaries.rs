@@ -160,7 +160,7 @@ fn build(
         .env("CARGO_INCREMENTAL", "0")
         .env(
             "CARGO_ENCODED_RUSTFLAGS",
-            ["-Ctarget-feature=+crt-static".to_owned()]
+            static_linking()
                 .into_iter()
                 .chain(rust_flags)
                 .collect::<Vec<_>>()
@@ -183,6 +183,17 @@ fn build(
     Ok(paths::target().join(target))
 }
 
+/// Returns the flags of rustc. The linker compiles the file, and must then search the C library
+/// again.
+fn static_linking() -> [String; 3] {
+    let file = paths::workspace().join("xtask/src/release/name-service.c");
+    [
+        "-Ctarget-feature=+crt-static".to_owned(),
+        format!("-Clink-arg={}", file.display()),
+        "-Clink-args=-fPIE -lc".to_owned(),
+    ]
+}
+
 /// Returns directories whose names would end up in the binaries, and what to write instead.
 fn remapped_paths() -> Result<[(String, &'static str); 3]> {
     let home = env::var_os("CARGO_HOME").map(PathBuf::from);
@@ -193,4 +204,36 @@ fn remapped_paths() -> Result<[(String, &'static str); 3]> {
         (paths::target().display().to_string(), "/target"),
         (cargo.display().to_string(), "/cargo"),
     ])
+}
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    #[ignore = "it needs a user namespace; `cargo xtask test --soak` runs it"]
+    fn a_static_program_ignores_the_name_services_of_its_host() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        let source = r#"fn main() { std::net::UdpSocket::bind("localhost:0").unwrap(); }"#;
+        fs::write(path("main.rs"), source).unwrap();
+        fs::create_dir(path("etc")).unwrap();
+        fs::write(path("etc/hosts"), "127.0.0.1 localhost\n").unwrap();
+        fs::write(path("etc/nsswitch.conf"), "hosts: myhostname\n").unwrap();
+        let run = |flags: &[String]| {
+            let mut rustc = Command::new("rustc");
+            rustc.args(flags);
+            command::output(rustc.arg(path("main.rs")).arg("-o").arg(path("main"))).unwrap();
+            let mut unshare = Command::new("unshare");
+            unshare
+                .args(["--map-root-user", "--root"])
+                .arg(directory.path());
+            command::output(unshare.arg("/main"))
+        };
+        run(&static_linking()).unwrap();
+        run(&static_linking()[..1]).unwrap_err();
+    }
 }

@@ -228,9 +228,9 @@ pub fn is_signed() -> Result<()> {
     command::output(sign.arg(paths::workspace().join("docs/release.md"))).map(drop)
 }
 
-/// Runs the test of this program that cargo ignores, because it downloads packages and needs root.
-pub fn load_balancer_runs(progress: &Progress) -> Result<()> {
-    let stage = progress.stage("image of the load balancer");
+/// Runs a test of this program that cargo ignores, because it downloads packages or needs root.
+pub fn run_ignored(name: &str, progress: &Progress) -> Result<()> {
+    let stage = progress.stage(name);
     let mut cargo = command::cargo();
     cargo.args([
         "test",
@@ -239,7 +239,7 @@ pub fn load_balancer_runs(progress: &Progress) -> Result<()> {
         "--bin=xtask",
         "--",
         "--ignored",
-        "keepalived",
+        name,
     ]);
     let printed = command::run_for_output(&mut cargo, &stage)?;
     ensure!(printed.contains(" 1 passed"), "no test has run:\n{printed}");

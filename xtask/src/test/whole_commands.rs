@@ -11,14 +11,18 @@ pub struct Scenario {
     pub function: fn(&Options, &Progress) -> Result<()>,
 }
 
-pub const SCENARIOS: [Scenario; 5] = [
+pub const SCENARIOS: [Scenario; 6] = [
     Scenario {
         name: "the tutorial works",
         function: tutorial::run,
     },
     Scenario {
         name: "release: the image of the load balancer runs its programs",
-        function: |_, progress| release::load_balancer_runs(progress),
+        function: |_, progress| release::run_ignored("keepalived", progress),
+    },
+    Scenario {
+        name: "release: programs ignore the name services of their host",
+        function: |_, progress| release::run_ignored("name_services", progress),
     },
     Scenario {
         name: "release: the checksums are signed without a network",

@@ -47,6 +47,7 @@ impl<'a> Sources<'a> {
             component.name,
             "Cargo.toml",
             "xtask/src/release/binaries.rs",
+            "xtask/src/release/name-service.c",
         ];
         if component.provider.is_some() {
             own.extend(OF_IMAGES);
