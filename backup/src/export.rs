@@ -11,7 +11,6 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use cluster_api::labels::MOVE;
 use jiff::Timestamp;
@@ -19,9 +18,9 @@ use operations::backup::S3;
 use serde_json::{Value, json};
 
 use crate::{
-    objects::{Objects, items, text},
-    store::{Backend, Contents, Credentials, Key, Origin, Store, key::EXPORTED, name_of, time_of},
-    workload,
+    objects::{Objects, text},
+    store::{Backend, Contents, Credentials, Key, Origin, Store, name_of, time_of},
+    transfer, workload,
 };
 
 #[derive(Args)]
@@ -188,7 +187,7 @@ pub async fn run(options: &Options, namespace: Option<&str>) -> Result<()> {
     };
     write(to, &files).with_context(|| format!("cannot write to {}", to.display()))?;
     println!("{next}, and then delete the directory:");
-    println!("  clusterctl move --from-directory {}", to.display());
+    println!("  basalt-backup import {}", to.display());
     Ok(())
 }
 
@@ -264,28 +263,8 @@ async fn newest(stores: &[&Store], at: Option<Timestamp>) -> Result<Contents> {
 
 /// Fails if the cluster does not answer, or has other Nodes than Machines.
 async fn compare(contents: &Contents, options: &Options) -> Result<()> {
-    let objects = Objects(&contents.objects);
-    let kubeconfig = objects
-        .secret(&format!("{}-kubeconfig", contents.origin.cluster), "value")
-        .unwrap_or_default();
-    let nodes = async {
-        let config = manager::workload::config(&kubeconfig)
-            .await
-            .map_err(|error| anyhow!(error))?;
-        anyhow::Ok(
-            workload::provider_ids(
-                &manager::client::clients(
-                    config,
-                    crate::IDENTITY.name,
-                    &manager::client::Requests::default(),
-                )?
-                .call,
-            )
-            .await?,
-        )
-    };
-    let differences = match nodes.await {
-        Ok(nodes) => differences(objects, &nodes),
+    let differences = match workload::compare_nodes(Objects(&contents.objects)).await {
+        Ok(differences) => differences,
         Err(error) if options.control_plane_lost => {
             println!(
                 "  Machines and Nodes were not compared. Restore the control plane afterwards: \
@@ -312,32 +291,6 @@ async fn compare(contents: &Contents, options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn differences(objects: Objects<'_>, nodes: &[String]) -> Vec<String> {
-    let machines: Vec<_> = objects
-        .of_kind("Machine")
-        .map(|machine| (text(machine, "/spec/providerID"), machine))
-        .collect();
-    let pooled: Vec<_> = objects
-        .of_kind("MachinePool")
-        .flat_map(|pool| items(pool, "/spec/providerIDList"))
-        .collect();
-    let has_machine = |node: &&String| {
-        machines.iter().any(|(id, _)| id == node) || pooled.iter().any(|id| *id == *node)
-    };
-    let unknown = nodes
-        .iter()
-        .filter(|node| !has_machine(node))
-        .map(|node| format!("The Node {node} has no Machine."));
-    let missing = machines
-        .iter()
-        .filter(|(id, _)| !nodes.iter().any(|node| node == id));
-    unknown
-        .chain(missing.map(|(_, machine)| {
-            format!("Machine {} has no Node.", text(machine, "/metadata/name"))
-        }))
-        .collect()
-}
-
 /// Returns the objects by file name, as clusterctl needs them: it skips objects that no Cluster
 /// owns, and those whose owners it does not have.
 fn for_move(mut exported: Vec<Contents>, key_file: &[u8]) -> BTreeMap<String, Value> {
@@ -347,24 +300,7 @@ fn for_move(mut exported: Vec<Contents>, key_file: &[u8]) -> BTreeMap<String, Va
         .into_iter()
         .flat_map(|contents| contents.objects)
         .collect();
-    let key = |backup: &Value| {
-        let namespace = text(backup, "/metadata/namespace");
-        let name = text(backup, "/spec/keySecretName");
-        let metadata =
-            json!({"namespace": namespace, "name": name, "uid": format!("key-{namespace}-{name}")});
-        json!({
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": metadata,
-            "data": {EXPORTED: STANDARD.encode(key_file)},
-        })
-    };
-    objects.extend(
-        Objects(&objects)
-            .of_kind("EtcdBackup")
-            .map(key)
-            .collect::<Vec<_>>(),
-    );
+    objects.extend(transfer::key_secrets(&objects, key_file));
     let name = |object: &Value| {
         ["/kind", "/metadata/namespace", "/metadata/name"]
             .map(|field| text(object, field))
@@ -398,7 +334,7 @@ fn write(to: &Path, files: &BTreeMap<String, Value>) -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(to)?;
     ensure!(
         fs::read_dir(to)?.next().is_none(),
-        "it is not empty, and clusterctl would create all that is in it"
+        "it is not empty, and an import would create all that is in it"
     );
     for (name, object) in files {
         let mut file = OpenOptions::new()
@@ -413,6 +349,8 @@ fn write(to: &Path, files: &BTreeMap<String, Value>) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::STANDARD};
+
     use super::*;
 
     fn object(kind: &str, name: &str, spec: &Value, owners: &[&str]) -> Value {
@@ -490,26 +428,6 @@ mod tests {
         assert_eq!(
             needed(json!({"identityRef": {"name": ""}, "credentialSecretRef": {"name": "s"}})),
             None
-        );
-    }
-
-    #[test]
-    fn finds_differences_in_both_directions() {
-        let machine = |name: &str| {
-            object(
-                "Machine",
-                name,
-                &json!({"providerID": format!("dcs://{name}")}),
-                &[],
-            )
-        };
-        let found = differences(
-            Objects(&[machine("a"), machine("b")]),
-            &["dcs://a".to_owned(), "dcs://c".to_owned()],
-        );
-        assert_eq!(
-            found,
-            ["The Node dcs://c has no Machine.", "Machine b has no Node."]
         );
     }
 

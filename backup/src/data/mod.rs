@@ -23,6 +23,7 @@ use crate::{
     objects::Objects,
     problem::{Reason, Result},
     store::{Contents, DATABASE, Database, Origin, Store, name_of, unusable},
+    transfer::{FROM_SNAPSHOT, PAUSED_BY_RESTORE},
 };
 
 /// A restore raises the revision to this multiple of the Unix time, which no cluster reaches by
@@ -323,10 +324,15 @@ async fn pause_own_clusters(
             .as_ref()
             .map_or_else(|| Some(value.to_vec()), |value| keys.decrypt(value))?;
         let mut cluster: Value = serde_json::from_slice(&plain).ok()?;
-        cluster
-            .get_mut("spec")?
-            .as_object_mut()?
-            .insert("paused".to_owned(), true.into());
+        let spec = cluster.get_mut("spec")?.as_object_mut()?;
+        let was_active = spec.insert("paused".to_owned(), true.into()) != Some(true.into());
+        if was_active
+            || cluster["metadata"]["annotations"]
+                .get(PAUSED_BY_RESTORE)
+                .is_some()
+        {
+            cluster["metadata"]["annotations"][PAUSED_BY_RESTORE] = FROM_SNAPSHOT.into();
+        }
         let paused = cluster.to_string().into_bytes();
         if encrypted.is_some() {
             keys.encrypt(path, &paused)

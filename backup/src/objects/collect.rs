@@ -16,7 +16,7 @@ use operations::EtcdBackup;
 use serde_json::{Value, json};
 
 use super::{
-    items,
+    Objects, items,
     references::{self, ADDONS, CORE, IDENTITY, IPAM, Reference},
 };
 use crate::problem::{Reason, Result};
@@ -34,12 +34,41 @@ const LABELLED: [(&str, &str); 6] = [
 /// Returns the objects of the cluster of a backup in a fixed order, without their status. The key
 /// of the backup is not among them.
 pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>> {
-    let ObjectKey { namespace, name } = ObjectKey::of(backup).with_name(&backup.spec.cluster_name);
+    let cluster = ObjectKey::of(backup).with_name(&backup.spec.cluster_name);
+    let objects = collect_from(client, &cluster, Some(backup)).await?;
+    // These objects would replace the last complete ones.
+    let is_leaving = |cluster: &Value| !cluster["metadata"]["deletionTimestamp"].is_null();
+    if Objects(&objects).of_kind("Cluster").all(is_leaving) {
+        let message = format!("Cluster {} is being deleted", cluster.name);
+        return Err(Reason::ClusterUnavailable.because(message));
+    }
+    Ok(objects)
+}
+
+/// Like [`collect`], for a cluster that need not have a backup, and may be partly deleted.
+pub async fn collect_cluster(client: &Client, namespace: &str, name: &str) -> Result<Vec<Value>> {
+    let api = Api::<EtcdBackup>::namespaced(client.clone(), namespace);
+    let backups = match api.list(&ListParams::default()).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
+        listed => listed?.items,
+    };
+    let backup = backups
+        .iter()
+        .find(|backup| backup.spec.cluster_name == name);
+    collect_from(client, &ObjectKey::new(namespace, name), backup).await
+}
+
+async fn collect_from(
+    client: &Client,
+    cluster: &ObjectKey,
+    backup: Option<&EtcdBackup>,
+) -> Result<Vec<Value>> {
+    let ObjectKey { namespace, name } = cluster.clone();
     let mut kinds = Kinds {
         client,
         groups: HashMap::new(),
     };
-    let mut pending = vec![json!(backup)];
+    let mut pending = Vec::from_iter(backup.map(|backup| json!(backup)));
     for (group, kind) in LABELLED {
         let Some((api, resource)) = kinds.api(group, kind, &namespace).await? else {
             continue;
@@ -69,11 +98,12 @@ pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>>
         .chain([
             binding,
             Reference::new(operations::GROUP, "CredentialRotation", &namespace, &name),
-            cluster.clone(),
+            cluster,
         ])
         .collect();
-    let key = Reference::new("", "Secret", &namespace, &backup.spec.key_secret_name);
-    let mut seen: BTreeSet<_> = pending.iter().map(Reference::to).chain([key]).collect();
+    let key =
+        backup.map(|backup| Reference::new("", "Secret", &namespace, &backup.spec.key_secret_name));
+    let mut seen: BTreeSet<_> = pending.iter().map(Reference::to).chain(key).collect();
     let mut found = BTreeMap::new();
     loop {
         for mut object in pending.drain(..) {
@@ -94,13 +124,6 @@ pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>>
                     .map(|object| with_type(object, &resource)),
             );
         }
-    }
-    // These objects would replace the last complete ones.
-    if found
-        .get(&cluster)
-        .is_none_or(|cluster| !cluster["metadata"]["deletionTimestamp"].is_null())
-    {
-        return Err(Reason::ClusterUnavailable.because(format!("Cluster {name} is being deleted")));
     }
     Ok(found
         .into_values()
@@ -181,7 +204,6 @@ mod tests {
     use serde_json::from_value;
 
     use super::*;
-    use crate::objects::Objects;
 
     #[tokio::test]
     async fn omits_the_secret_of_an_identity() {

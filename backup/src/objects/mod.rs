@@ -10,7 +10,10 @@ use kubeadm::{
 };
 use serde_json::Value;
 
-pub use self::{collect::collect, references::GROUPS};
+pub use self::{
+    collect::{collect, collect_cluster},
+    references::{GROUPS, Reference},
+};
 
 /// Returns a text field, or an empty text.
 pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
@@ -34,6 +37,7 @@ pub fn items<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Va
 pub struct Objects<'a>(pub &'a [Value]);
 
 impl<'a> Objects<'a> {
+    /// Returns those of one kind.
     pub fn of_kind(self, kind: &'a str) -> impl Iterator<Item = &'a Value> {
         self.0.iter().filter(move |object| object["kind"] == kind)
     }
@@ -71,7 +75,12 @@ impl<'a> Objects<'a> {
         references::identity_name(&self.of_kind("DCSCluster").next()?["spec"])
     }
 
-    pub fn has_external_etcd(self) -> bool {
+    /// Returns the administrator's kubeconfig of the cluster.
+    pub fn kubeconfig(self) -> Option<Vec<u8>> {
+        self.secret(&format!("{}-kubeconfig", self.cluster_name()), "value")
+    }
+
+    pub(crate) fn has_external_etcd(self) -> bool {
         self.kubeadm()
             .pointer("/clusterConfiguration/etcd/external")
             .is_some()

@@ -18,6 +18,7 @@ use crate::{
     data::{Databases, Purpose, REVISIONS_PER_SECOND, Subject, Verified, interface::Host},
     objects::Objects,
     store::{Backend, Credentials, DATABASE, Key, Origin, key::tests::line, time_of},
+    transfer::{FROM_SNAPSHOT, PAUSED_BY_RESTORE},
 };
 
 const NAMESPACE: &str = "/registry/namespaces/kube-system";
@@ -538,9 +539,12 @@ async fn prepares_data_without_history_old_authorities_running_clusters_or_the_o
         ids.push(view.leader);
         assert_eq!(client.get(AUTHORITIES).await.unwrap(), None);
         for key in &clusters {
+            let stored = client.get(key).await.unwrap().unwrap();
+            let cluster: serde_json::Value = serde_json::from_slice(&stored).unwrap();
+            assert_eq!(cluster["spec"]["paused"], true);
             assert_eq!(
-                client.get(key).await.unwrap().unwrap(),
-                br#"{"spec":{"paused":true}}"#
+                cluster["metadata"]["annotations"][PAUSED_BY_RESTORE],
+                FROM_SNAPSHOT
             );
         }
     }

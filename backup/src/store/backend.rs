@@ -24,7 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Access to a bucket.
 pub struct Credentials<'a> {
+    /// `AWS_ACCESS_KEY_ID`.
     pub id: &'a str,
+    /// `AWS_SECRET_ACCESS_KEY`.
     pub secret: &'a str,
     /// Certificates in PEM that are trusted in addition to those of the system.
     pub authority: Option<&'a [u8]>,
@@ -67,6 +69,11 @@ impl Backend {
             ))
         })?;
         Self::in_store(Arc::new(store.with_fsync(true)), folder)
+    }
+
+    /// Uses another directory of the same volume.
+    pub(crate) fn with_folder(&self, folder: &str) -> Result<Self> {
+        Self::in_store(Arc::clone(&self.store), folder)
     }
 
     /// Uses a directory of any store.

@@ -9,7 +9,10 @@ use std::{
     iter,
 };
 
-use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks, stream::StreamWriter};
+use age::{
+    DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks, secrecy::ExposeSecret,
+    stream::StreamWriter, x25519,
+};
 use k8s_openapi::ByteString;
 use zeroize::Zeroizing;
 
@@ -27,6 +30,30 @@ fn identities(text: &str) -> io::Result<IdentityFile<NoCallbacks>> {
 }
 
 impl Key {
+    /// Returns a new random key.
+    #[allow(
+        deprecated,
+        reason = "age before 1.3 could not decrypt with a newer kind of key"
+    )]
+    pub fn generate() -> Self {
+        let line = x25519::Identity::generate().to_string();
+        Self {
+            lines: Zeroizing::new(vec![line.expose_secret().to_owned()]),
+        }
+    }
+
+    /// Returns the content of a file for [`Self::parse`] and for age.
+    pub fn to_file(&self) -> Zeroizing<String> {
+        Zeroizing::new(self.lines.join("\n") + "\n")
+    }
+
+    /// Returns the keys of both. Those that `other` lacks come first, because they are new.
+    pub fn added_to(mut self, other: &Self) -> Self {
+        self.lines.retain(|line| !other.lines.contains(line));
+        self.lines.extend(other.lines.iter().cloned());
+        self
+    }
+
     /// Parses a file of `age-keygen`. The error completes a sentence about the file, and does not
     /// quote it.
     pub fn parse(file: &[u8]) -> Result<Self, &'static str> {
@@ -74,7 +101,7 @@ impl Key {
         crypto::pki::sha256(Zeroizing::new(self.lines.concat()).as_bytes())
     }
 
-    pub fn encrypt<W: Write>(&self, output: W) -> io::Result<StreamWriter<W>> {
+    pub(crate) fn encrypt<W: Write>(&self, output: W) -> io::Result<StreamWriter<W>> {
         let first = identities(self.lines.first().map_or("", String::as_str))?;
         let recipient = first
             .to_recipients()
@@ -107,15 +134,20 @@ impl Key {
 #[cfg(test)]
 #[allow(deprecated, reason = "age-keygen writes these keys")]
 pub mod tests {
-    use age::secrecy::ExposeSecret;
-
     use super::*;
 
     pub fn line() -> String {
-        age::x25519::Identity::generate()
-            .to_string()
-            .expose_secret()
-            .to_owned()
+        Key::generate().lines[0].clone()
+    }
+
+    #[test]
+    fn merged_keys_lose_none_and_encrypt_with_the_new_one() {
+        let [old, new] = [line(), line()].map(|line| line + "\n");
+        let both = format!("{new}{old}");
+        let key = |file: &str| Key::parse(file.as_bytes()).unwrap();
+        for (first, second) in [(&new, &old), (&old, &both), (&format!("{old}{new}"), &old)] {
+            assert_eq!(*key(first).added_to(&key(second)).to_file(), both);
+        }
     }
 
     #[test]
@@ -136,7 +168,7 @@ pub mod tests {
 
     #[test]
     fn names_what_is_wrong_with_a_file() {
-        let public = age::x25519::Identity::generate().to_public().to_string();
+        let public = x25519::Identity::generate().to_public().to_string();
         for (file, cause) in [
             (&*public, "public key"),
             ("# empty\n", "age-keygen"),

@@ -18,6 +18,7 @@
 mod backend;
 pub mod history;
 pub mod key;
+mod latest;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,6 +35,7 @@ use serde_json::Value;
 pub use self::{
     backend::{Backend, Credentials},
     key::Key,
+    latest::Latest,
 };
 use crate::problem::{Problem, Reason, Result};
 

@@ -1,0 +1,196 @@
+//! Brings stored objects into a management cluster.
+//!
+//! Unlike `clusterctl move --from-directory`, this keeps the manager of each field. Core removes
+//! only fields that it manages, so otherwise a setting would outlast its removal from a Cluster.
+
+mod order;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use cluster_api::labels::{DELETE_FOR_MOVE, PAUSED};
+use kube::{
+    Api, Client,
+    api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams},
+    core::GroupVersion,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    objects::{Objects, Reference, collect_cluster, text},
+    store::key::EXPORTED,
+};
+
+/// Annotation of a Cluster that a restore of its management cluster has paused, and not a person.
+pub const PAUSED_BY_RESTORE: &str = "operations.cluster.x-k8s.io/paused-by-restore";
+/// Its value if the objects are those of a snapshot, and so may be outdated.
+pub const FROM_SNAPSHOT: &str = "from-snapshot";
+
+/// Returns the Secret with the backup key for each `EtcdBackup`. No backup contains it.
+pub fn key_secrets(objects: &[Value], key_file: &[u8]) -> Vec<Value> {
+    let secret = |backup: &Value| {
+        let namespace = text(backup, "/metadata/namespace");
+        let name = text(backup, "/spec/keySecretName");
+        let uid = format!("key-{namespace}-{name}");
+        json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"namespace": namespace, "name": name, "uid": uid},
+            "data": {EXPORTED: STANDARD.encode(key_file)},
+        })
+    };
+    Objects(objects).of_kind("EtcdBackup").map(secret).collect()
+}
+
+/// Creates the objects that do not exist, with their namespaces. New Clusters are paused. Of
+/// several copies of an object, the last one counts.
+pub async fn create(client: &Client, objects: &[Value]) -> Result<()> {
+    let namespaces: BTreeSet<_> = objects
+        .iter()
+        .filter_map(|object| object["metadata"]["namespace"].as_str())
+        .collect();
+    for name in namespaces {
+        let metadata = json!({"name": name});
+        create_one(
+            client,
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}),
+        )
+        .await?;
+    }
+    let mut uids = BTreeMap::new();
+    for object in order::owners_first(order::named(objects)) {
+        let created = create_one(client, for_creation(object, &uids)).await;
+        let uid = created.with_context(|| format!("cannot create {}", shown(object)))?;
+        uids.insert(Reference::to(object), uid);
+    }
+    Ok(())
+}
+
+/// Like [`create`], after removing the paused copies of these clusters. It is safe to repeat until
+/// a Cluster is resumed.
+pub async fn replace(client: &Client, objects: &[Value]) -> Result<()> {
+    let mut existing = Vec::new();
+    for cluster in Objects(objects).of_kind("Cluster").map(Reference::to) {
+        existing.extend(collect_cluster(client, &cluster.namespace, &cluster.name).await?);
+    }
+    for cluster in Objects(&existing).of_kind("Cluster") {
+        ensure!(
+            cluster["spec"]["paused"] == true,
+            "{} is not paused, so its objects are not replaced",
+            shown(cluster)
+        );
+    }
+    for object in order::replaced(&existing, objects) {
+        let removed = remove_copy(&api(client, object)?, text(object, "/metadata/name")).await;
+        removed.with_context(|| format!("cannot remove the copy of {}", shown(object)))?;
+    }
+    create(client, objects).await
+}
+
+/// Deletes the paused copy of an object as clusterctl does, so that nothing changes at the site.
+pub async fn remove_copy(api: &Api<DynamicObject>, name: &str) -> kube::Result<()> {
+    let removed = async {
+        patch(
+            api,
+            name,
+            json!({"metadata": {"annotations": {DELETE_FOR_MOVE: ""}}}),
+        )
+        .await?;
+        api.delete(name, &DeleteParams::background()).await?;
+        patch(api, name, json!({"metadata": {"finalizers": null}})).await
+    };
+    match removed.await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        result => result,
+    }
+}
+
+/// Ends the pause of a Cluster.
+pub async fn resume(api: &Api<DynamicObject>, name: &str) -> kube::Result<()> {
+    let metadata = json!({"annotations": {PAUSED_BY_RESTORE: null}});
+    patch(
+        api,
+        name,
+        json!({"metadata": metadata, "spec": {"paused": null}}),
+    )
+    .await
+}
+
+/// Sends a merge patch.
+pub async fn patch(api: &Api<DynamicObject>, name: &str, change: Value) -> kube::Result<()> {
+    api.patch(name, &PatchParams::default(), &Patch::Merge(change))
+        .await
+        .map(drop)
+}
+
+/// Returns the API for the kind and the namespace of an object.
+pub fn api(client: &Client, object: &Value) -> Result<Api<DynamicObject>> {
+    let version: GroupVersion = text(object, "/apiVersion").parse()?;
+    let resource = ApiResource::from_gvk(&version.with_kind(text(object, "/kind")));
+    Ok(match object["metadata"]["namespace"].as_str() {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => Api::all_with(client.clone(), &resource),
+    })
+}
+
+fn shown(object: &Value) -> String {
+    let Reference {
+        kind,
+        namespace,
+        name,
+        ..
+    } = Reference::to(object);
+    format!("{kind} {namespace}/{name}")
+}
+
+fn for_creation(object: &Value, uids: &BTreeMap<Reference, String>) -> Value {
+    let owners = order::owners(object).filter_map(|owner| {
+        let mut renewed = owner.clone();
+        renewed["uid"] = json!(order::owner_in(uids, object, owner)?);
+        Some(renewed)
+    });
+    let mut new = object.clone();
+    new["metadata"]["ownerReferences"] = owners.collect();
+    for field in ["uid", "resourceVersion"] {
+        new["metadata"][field] = Value::Null;
+    }
+    if object["kind"] == "Cluster" {
+        new["spec"]["paused"] = json!(true);
+    }
+    // clusterctl pauses classes while it saves them.
+    if object["kind"] == "ClusterClass"
+        && let Some(annotations) = new["metadata"]["annotations"].as_object_mut()
+    {
+        annotations.remove(PAUSED);
+    }
+    new
+}
+
+/// Returns the UID of the new or the existing object.
+async fn create_one(client: &Client, mut object: Value) -> Result<String> {
+    let api = api(client, &object)?;
+    let name = text(&object, "/metadata/name").to_owned();
+    if let Some(existing) = api.get_metadata_opt(&name).await? {
+        ensure!(
+            existing.metadata.deletion_timestamp.is_none(),
+            "it is being deleted"
+        );
+        return Ok(existing.metadata.uid.unwrap_or_default());
+    }
+    // The API server gives all fields of a new object to its creator.
+    let mut managers = object["metadata"]["managedFields"].take();
+    let created = api
+        .create(&PostParams::default(), &serde_json::from_value(object)?)
+        .await?;
+    if let Some(managers) = managers.as_array_mut() {
+        managers.retain(|manager| manager["subresource"] != "status");
+        patch(
+            &api,
+            &name,
+            json!({"metadata": {"managedFields": managers}}),
+        )
+        .await?;
+    }
+    Ok(created.metadata.uid.unwrap_or_default())
+}
