@@ -10,8 +10,8 @@ use kubectl_basalt::new;
 /// Run `init`, read the two files that it writes, and run `up`. The commands need neither root nor
 /// internet access.
 ///
-/// They ask for the passwords that they need, unless `BASALT_SITE_PASSWORD`, `BASALT_PUSH_PASSWORD`
-/// and `BASALT_PULL_PASSWORD` have them.
+/// They ask for the passwords that they need, unless `BASALT_SITE_PASSWORD`,
+/// `BASALT_PUSH_PASSWORD`, `BASALT_PULL_PASSWORD` and `BASALT_S3_SECRET_KEY` have them.
 #[derive(Parser)]
 #[command(name = "basalt-install", version, disable_help_subcommand = true)]
 #[command(after_help = "The bundle has the manual. Begin with docs/first-cluster.md.")]
@@ -31,7 +31,18 @@ pub enum Command {
     ///
     /// You can interrupt the command at any time. Run it again to continue, also after you have
     /// corrected one of the files.
+    ///
+    /// For a finished installation, it applies site.yaml, the passwords and the providers of this
+    /// bundle, renews the kubeconfig, and takes a snapshot. It replaces no machine.
     Up(Target),
+    /// Find out why the cluster does not manage itself, and bring it back
+    ///
+    /// The command proposes the least harmful way: start stopped VMs, replace lost machines, repair
+    /// the quorum of etcd, or restore a snapshot. Nothing changes before you confirm that. You can
+    /// interrupt it at any time, and run it again to continue.
+    ///
+    /// On another computer, the folder needs only site.yaml, cluster.yaml and private/backup.key.
+    Rescue(Rescue),
     /// Bring the images and the node image of a later bundle to the site
     ///
     /// No cluster changes. Afterwards, `clusterctl upgrade` finds the providers of this bundle.
@@ -39,14 +50,33 @@ pub enum Command {
     /// Delete a finished or half-finished installation, with its VMs and all their data
     ///
     /// The command refuses while the cluster manages others. It keeps the VM template, the images
-    /// in the registry, and your two files.
+    /// in the registry, your two files, the backup key and the snapshots.
     Down {
         #[command(flatten)]
         target: Target,
         /// Do not ask for a confirmation
         #[arg(long)]
         yes: bool,
+        /// The cluster no longer works: find its VMs and volumes by their marks at the site. The
+        /// clusters that it has managed keep their VMs
+        #[arg(long)]
+        lost: bool,
     },
+}
+
+#[derive(Args)]
+pub struct Rescue {
+    #[command(flatten)]
+    pub target: Target,
+    /// Restore this snapshot, or `latest`, even if the cluster runs
+    #[arg(long, value_name = "NAME")]
+    pub snapshot: Option<String>,
+    /// Give up the stopped control plane VMs, and repair the quorum with those that run
+    #[arg(long, conflicts_with = "snapshot")]
+    pub repair: bool,
+    /// Do not ask for a confirmation
+    #[arg(long)]
+    pub yes: bool,
 }
 
 #[derive(Args)]

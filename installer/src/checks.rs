@@ -5,13 +5,13 @@ use std::{net::Ipv4Addr, time::Duration};
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, future::select_ok, stream};
 use kubectl_basalt::{
+    access::push::{RegistryOperation, Trust},
     class,
     doctor::sites::{Severity, SiteCheck},
     inventory::Inventory,
     plan::Blocker,
     spelling,
 };
-use oci_client::RegistryOperation;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::{net::TcpStream, time::timeout};
@@ -26,6 +26,8 @@ use crate::{
     session::Session,
     share,
     state::{Phase, TestVm},
+    store::Store,
+    vms::Listing,
 };
 
 /// Space for etcd and the logs.
@@ -74,12 +76,10 @@ impl<'a> Checks<'a> {
         Ok(checks)
     }
 
-    /// Adds what creating the cluster needs. Only the temporary cluster can validate its file.
-    pub async fn add_cluster(&mut self, session: &mut Session<'a>, logins: &Logins) {
-        let Installation {
-            folder, cluster, ..
-        } = self.installation;
-        self.note("folder", share::check_space(&folder.private, FOLDER_BYTES));
+    /// Adds what the nodes and the backups need.
+    pub async fn add_settings(&mut self, logins: &Logins, store: &Store<'_>) {
+        let cluster = &self.installation.cluster;
+        self.note("backups", store.check().await);
         self.registry(logins.pull.as_ref(), RegistryOperation::Pull)
             .await;
         if logins.pull.is_some() != cluster.registry_login_secret().is_some() {
@@ -88,10 +88,21 @@ impl<'a> Checks<'a> {
                 loginSecret in {CLUSTER_FILE}, or neither"
             ));
         }
-        if !cluster.has_workers() {
+    }
+
+    /// Adds what creating the cluster needs. Only the temporary cluster can validate its file.
+    pub async fn add_cluster(&mut self, session: &mut Session<'a>) {
+        let Installation {
+            folder, cluster, ..
+        } = self.installation;
+        self.note("folder", share::check_space(&folder.private, FOLDER_BYTES));
+        if cluster.identity().is_some() {
             self.problems.push(format!(
-                "{CLUSTER_FILE}: add a worker, on which cert-manager can run"
+                "{CLUSTER_FILE}: remove the variable identity until the cluster exists"
             ));
+        }
+        if let (Phase::Preparing, Some(adapter)) = (session.state.phase, &session.accepted) {
+            self.note("site", ensure_no_vms(adapter).await);
         }
         if session.state.phase == Phase::Preparing
             && !matches!(session.state.test_vm, TestVm::MayExist(_))
@@ -141,7 +152,19 @@ impl<'a> Checks<'a> {
              {SITE_FILE}, the password, and that the project exists)",
             installation.cluster.registry
         );
-        self.note(&subject, checked.await);
+        if self.note(&subject, checked.await).is_some() && operation == RegistryOperation::Pull {
+            let as_node = async {
+                Registry::trusting(Trust::Public, installation, login)?
+                    .check(operation)
+                    .await
+            };
+            if as_node.await.is_err() {
+                installation.screen.detail(&format!(
+                    "warning: only this computer trusts the registry's CA. Unless your node image \
+                     has it,\nnodes cannot pull: add it as registry.ca in {CLUSTER_FILE}."
+                ));
+            }
+        }
     }
 
     /// Fails if the site cannot be read. A refused password costs one login.
@@ -227,6 +250,19 @@ impl<'a> Checks<'a> {
         }
         Ok(adapter::json::<Plan>(&mut plan, &[]).await?.blockers)
     }
+}
+
+/// A cluster whose VMs are off answers at none of its addresses.
+async fn ensure_no_vms(adapter: &Adapter<'_>) -> Result<()> {
+    let cluster = &adapter.installation.cluster;
+    for vm in Listing::read(adapter).await?.vms {
+        ensure!(
+            !cluster.names_vm(&vm.name) || vm.mark.is_none_or(|mark| mark.cluster != cluster.key()),
+            "the cluster already has the VM {}; use `rescue`, or delete it with `down --lost`",
+            vm.name
+        );
+    }
+    Ok(())
 }
 
 async fn apply_class(temporary: &Kubernetes<'_>) -> Result<()> {

@@ -39,10 +39,6 @@ impl ClusterFile {
             "spec.topology.classRef.name must be {}",
             class::NAME
         );
-        ensure!(
-            class::variable(&cluster, "identity").is_null(),
-            "remove the variable identity, because this cluster uses the login in site.yaml"
-        );
         let registry = class::variable(&cluster, "registry")["name"]
             .as_str()
             .unwrap_or_default();
@@ -59,6 +55,40 @@ impl ClusterFile {
 
     fn variable(&self, name: &str) -> &Value {
         class::variable(&self.cluster, name)
+    }
+
+    /// Returns the namespace and the name, as the marks at the site have them.
+    pub fn key(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    pub fn identity(&self) -> Option<&str> {
+        self.variable("identity").as_str()
+    }
+
+    pub fn enforces_pod_security(&self) -> bool {
+        self.variable("podSecurity")
+            .as_str()
+            .is_some_and(|level| level != "privileged")
+    }
+
+    pub fn control_plane_size(&self) -> i64 {
+        object::number(&self.cluster, "/spec/topology/controlPlane/replicas").unwrap_or(1)
+    }
+
+    pub fn pool_names(&self) -> impl Iterator<Item = String> {
+        self.pools.iter().map(ResourceExt::name_any)
+    }
+
+    /// Returns whether an entry of a pool gives its VM this name.
+    pub fn names_vm(&self, name: &str) -> bool {
+        self.entries().any(|entry| entry["machineName"] == name)
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &Value> {
+        self.pools
+            .iter()
+            .flat_map(|pool| items(&pool.data["spec"]["pool"]))
     }
 
     pub fn credentials_secret(&self) -> &str {
@@ -89,12 +119,6 @@ impl ClusterFile {
         ))
     }
 
-    /// Returns whether any group can have a worker. Cluster API's default is one replica.
-    pub fn has_workers(&self) -> bool {
-        let groups = &self.cluster.data["spec"]["topology"]["workers"]["machineDeployments"];
-        items(groups).iter().any(|group| group["replicas"] != 0)
-    }
-
     fn version(&self) -> &str {
         object::text(&self.cluster, "/spec/topology/version")
     }
@@ -114,11 +138,7 @@ impl ClusterFile {
     /// Returns the addresses that the machines will have, with the virtual one.
     pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         let endpoint = self.variable("controlPlaneEndpoint");
-        let entries = self
-            .pools
-            .iter()
-            .flat_map(|pool| items(&pool.data["spec"]["pool"]));
-        entries
+        self.entries()
             .map(|entry| &entry["ip"])
             .chain(endpoint["vrid"].is_number().then_some(&endpoint["host"]))
             .filter_map(|address| address.as_str()?.parse().ok())

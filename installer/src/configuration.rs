@@ -11,7 +11,7 @@ use kubectl_basalt::object::items;
 use serde_json::{Map, Value, json};
 use url::Url;
 
-use crate::{folder, installation::Installation};
+use crate::{deployments::Layout, folder, installation::Installation, share};
 
 /// The registry of Basalt's own images in a bundle.
 pub const PLACEHOLDER: &str = "registry.invalid/";
@@ -19,22 +19,39 @@ pub const PLACEHOLDER: &str = "registry.invalid/";
 /// Adds the packages of the bundle to the folder, and writes `clusterctl.yaml` and `env`. Earlier
 /// versions remain, because an upgrade reads them too.
 pub fn keep(installation: &Installation) -> Result<()> {
-    let Installation { folder, bundle, .. } = installation;
+    let folder = &installation.folder;
     let path = kept(installation);
     let earlier = folder::read_optional(&path)?.unwrap_or_default();
     let earlier: Option<_> = serde_saphyr::from_str(&earlier)
         .with_context(|| format!("cannot read {}", path.display()))?;
-    let own = write_packages(installation, &folder.path)?;
+    let own = write_packages(installation, &folder.path, Some(&layout(installation)?))?;
     folder::replace(
         &path,
         serde_saphyr::to_string(&merge(earlier.unwrap_or_default(), own))?,
     )?;
+    write_variables(installation)
+}
+
+/// Writes `env`. Offline, clusterctl would look for a newer version for a minute in each command.
+pub fn write_variables(installation: &Installation) -> Result<()> {
+    let Installation { folder, bundle, .. } = installation;
     let variables = format!(
-        "export KUBECONFIG={}\nexport PATH={}:\"$PATH\"\n",
+        "export KUBECONFIG={}\nexport PATH={}:\"$PATH\"\n\
+         export CLUSTERCTL_DISABLE_VERSIONCHECK=true\n",
         shell_word(&folder.kubeconfig()),
         shell_word(&bundle.root.join("bin")),
     );
     folder::replace(&folder.path.join("env"), variables)
+}
+
+/// Returns how the providers run in the cluster.
+pub fn layout(installation: &Installation) -> Result<Layout<'_>> {
+    let share = &installation.settings.share;
+    Ok(Layout {
+        share: &share.address,
+        backup_group: share::prepare_backups(share)?,
+        control_plane_size: installation.cluster.control_plane_size(),
+    })
 }
 
 /// Returns the path of the configuration that [`keep`] writes.
@@ -45,7 +62,7 @@ pub fn kept(installation: &Installation) -> PathBuf {
 /// Writes a configuration for the temporary cluster, which needs no cert-manager.
 pub fn write_temporary(installation: &Installation) -> Result<()> {
     let directory = installation.folder.temporary();
-    let mut configuration = write_packages(installation, &directory)?;
+    let mut configuration = write_packages(installation, &directory, None)?;
     configuration["cert-manager"]["externallyProvisioned"] = json!("true");
     folder::replace(&of_temporary(installation), configuration.to_string())
 }
@@ -57,7 +74,11 @@ pub fn of_temporary(installation: &Installation) -> PathBuf {
 
 /// Copies the packages with the site's registry, and returns the configuration that names them.
 /// The images of other projects keep their names, because nodes ask that registry for every image.
-fn write_packages(installation: &Installation, into: &Path) -> Result<Value> {
+fn write_packages(
+    installation: &Installation,
+    into: &Path,
+    layout: Option<&Layout<'_>>,
+) -> Result<Value> {
     let Installation {
         bundle,
         cluster,
@@ -67,8 +88,11 @@ fn write_packages(installation: &Installation, into: &Path) -> Result<Value> {
     let copy = |directory: String| -> Result<()> {
         for file in fs::read_dir(bundle.root.join(&directory))? {
             let file = file?;
-            let text = fs::read_to_string(file.path())?
+            let mut text = fs::read_to_string(file.path())?
                 .replace(PLACEHOLDER, &format!("{}/", cluster.registry));
+            if let Some(layout) = layout {
+                text = layout.in_package(&text)?;
+            }
             folder::replace(&into.join(&directory).join(file.file_name()), text)?;
         }
         Ok(())

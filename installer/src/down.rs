@@ -1,24 +1,28 @@
 //! `basalt-install down`.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kubectl_basalt::{
     access::{sites, terminal},
-    orphans::Orphan,
+    orphans::{self, Orphan},
 };
+use local_cluster::providers::DCS;
 use serde::Deserialize;
 
 use crate::{
     adapter::Adapter,
-    folder, handover,
+    handover,
     installation::Installation,
     kubernetes::Kubernetes,
     logins::Login,
-    node_image,
+    node_image, protection,
     session::Session,
     share,
-    state::{Phase, State, TestVm},
+    state::{Phase, TestVm},
     waiting::{self, Goal},
 };
+
+pub const KEPT: &str =
+    "The VM template, the pushed images, the backup key and the snapshots remain.";
 
 pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> {
     let Installation {
@@ -28,9 +32,18 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
         ..
     } = installation;
     let mut session = Session::new(installation)?;
-    if session.state.phase == Phase::SelfManaged {
-        handover::ensure_alone(&Kubernetes::own(installation).await?).await?;
+    session.ensure_no_rescue()?;
+    // A folder that replaces a lost one has only the kubeconfig.
+    let is_replacement =
+        session.state.phase == Phase::Preparing && installation.folder.kubeconfig().exists();
+    if session.state.phase == Phase::SelfManaged || is_replacement {
+        let own = Kubernetes::own(installation)
+            .await
+            .context("`down --lost` deletes a cluster that no longer works")?;
+        handover::ensure_alone(&own).await?;
+        session.adopt()?;
     }
+    let has_cluster = session.state.phase != Phase::Preparing;
     let name = &cluster.name;
     screen.print(&format!(
         "This deletes the cluster {name} at {}: its VMs, its volumes, and all data on them.",
@@ -49,15 +62,20 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
     session
         .run(async |session| remove(session, login.as_ref()).await)
         .await?;
-    screen.print(&format!(
-        "\n{name} is deleted. The VM template, its files on the share and the pushed images remain."
-    ));
+    screen.print(&if has_cluster {
+        format!("\n{name} is deleted. {KEPT}")
+    } else {
+        format!(
+            "\nThis folder has no cluster, so none was deleted. If another folder has created \
+             {name},\n`down --lost` finds its VMs."
+        )
+    });
     Ok(())
 }
 
 async fn remove(session: &mut Session<'_>, login: Option<&Login>) -> Result<()> {
     let installation = session.installation;
-    let Installation { screen, folder, .. } = installation;
+    let screen = &installation.screen;
     if let (TestVm::MayExist(settings), Some(login)) = (&session.state.test_vm, login) {
         let adapter = Adapter::new(installation, login);
         screen
@@ -87,16 +105,14 @@ async fn remove(session: &mut Session<'_>, login: Option<&Login>) -> Result<()> 
             .stage("Searching the site for remains", search_remains(session))
             .await?;
     }
-    session.state = State::default();
-    session.state.save(folder)?;
-    folder::remove(&folder.kubeconfig())?;
-    session.erase_temporary().await
+    session.reset().await
 }
 
 async fn delete(session: &mut Session<'_>) -> Result<()> {
     let temporary = session.active_temporary().await?;
     handover::ensure_alone(&temporary).await?;
     session.enter(Phase::Deleting)?;
+    protection::remove(&temporary).await?;
     let name = &session.installation.cluster.name;
     temporary
         .kubectl(
@@ -129,10 +145,13 @@ async fn search_remains(session: &mut Session<'_>) -> Result<()> {
 
     let installation = session.installation;
     let temporary = session.active_temporary().await?;
-    let secret = temporary
-        .secrets()
-        .get(installation.cluster.credentials_secret())
-        .await?;
+    let cluster = &installation.cluster;
+    let login = orphans::Login::new(
+        cluster.identity().map(str::to_owned),
+        &cluster.namespace,
+        cluster.credentials_secret(),
+    );
+    let secret = sites::credentials(&temporary.client, DCS.namespace, &login).await?;
     let (objects, _) = sites::compared_objects(&temporary.client, None).await?;
     let remains: Remains = Adapter {
         installation,

@@ -59,6 +59,15 @@ impl Folder {
         self.private.join("kubeconfig")
     }
 
+    pub fn backup_key(&self) -> PathBuf {
+        self.private.join("backup.key")
+    }
+
+    /// Returns the directory in which a rescue keeps objects.
+    pub fn rescue(&self) -> PathBuf {
+        self.private.join("rescue")
+    }
+
     /// Returns the directory with the data and the keys of the temporary management cluster.
     pub fn temporary(&self) -> PathBuf {
         self.private.join("temporary")

@@ -11,7 +11,7 @@ use kubectl_basalt::{
     access::{sites, terminal},
     class,
     inventory::Inventory,
-    new::{self, Ask, Interview, Question, Registry},
+    new::{self, Additions, Ask, Interview, Question, Registry},
 };
 use serde::Deserialize;
 
@@ -80,7 +80,13 @@ pub async fn run(bundle: &Bundle, options: &Init) -> Result<()> {
             .login_secret
             .get_or_insert_with(|| "registry-login".to_owned());
     }
-    let cluster = new::continue_with(&mut interview, flags, &inventory, Some(&registry))?;
+    let additions = Additions {
+        registry: Some(registry),
+        control_plane_ha: true,
+        is_management_cluster: true,
+        backup: None,
+    };
+    let cluster = new::continue_with(&mut interview, flags, &inventory, additions)?;
     let vm_template = vm_template(
         &mut interview,
         options,
@@ -94,6 +100,7 @@ pub async fn run(bundle: &Bundle, options: &Init) -> Result<()> {
         share,
         vm_template,
         registry: users,
+        ..SiteFile::default()
     };
     fs::create_dir_all(folder)?;
     fs::write(folder.join(CLUSTER_FILE), cluster)?;

@@ -54,7 +54,7 @@ impl Installation {
 
     pub fn origin(&self) -> Origin {
         Origin {
-            cluster: format!("{}/{}", self.cluster.namespace, self.cluster.name),
+            cluster: self.cluster.key(),
             share: self.settings.share.address.to_string(),
             providers: self
                 .bundle

@@ -5,9 +5,15 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use backup::transfer;
+use dcs_proto::MANAGEMENT_ID_LABEL;
 use k8s_openapi::api::core::v1::Secret;
-use kube::{Api, Client, core::DynamicObject};
+use kube::{
+    Api, Client, ResourceExt,
+    api::{Patch, PatchParams},
+    core::DynamicObject,
+};
 use kubectl_basalt::access::{
     outage,
     read::{self, Connection, Kind},
@@ -16,11 +22,13 @@ use local_cluster::{
     clusterctl,
     process::{self, Process},
 };
-use tokio::process::Command;
+use serde_json::{Value, json};
+use tokio::{process::Command, time::timeout};
 
 use crate::installation::Installation;
 
 const CLUSTERCTL_TIMEOUT: Duration = Duration::from_secs(1200);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum time without data. The adapter's commands in its Pod can be silent for long.
 const SILENCE: Duration = Duration::from_secs(120);
 
@@ -34,16 +42,21 @@ pub struct Kubernetes<'a> {
 impl<'a> Kubernetes<'a> {
     /// Connects to the new cluster.
     pub async fn own(installation: &'a Installation) -> Result<Self> {
-        let kubeconfig = installation.folder.kubeconfig();
+        Self::connect(installation, installation.folder.kubeconfig()).await
+    }
+
+    /// Fails unless the cluster accepts the login, and its etcd has a quorum.
+    pub async fn connect(installation: &'a Installation, kubeconfig: PathBuf) -> Result<Self> {
         let connection = Connection {
             kubeconfig: Some(kubeconfig.clone()),
             ..Connection::default()
         };
         let client = read::connect(&connection, SILENCE).await?.client;
-        if let Err(error) = client.apiserver_version().await {
-            let error = outage::explain(error.into(), &connection).await;
+        let probe = timeout(PROBE_TIMEOUT, read::management_cluster(&client)).await;
+        if let Err(error) = probe.context("the API server does not answer").flatten() {
+            let error = outage::explain(error, &connection).await;
             return Err(error.context(format!(
-                "cannot use {}, which you must replace if its credentials have changed",
+                "cannot use {} (`basalt-install rescue` finds out why)",
                 kubeconfig.display()
             )));
         }
@@ -77,6 +90,49 @@ impl<'a> Kubernetes<'a> {
 
     pub fn secrets(&self) -> Api<Secret> {
         Api::namespaced(self.client.clone(), &self.installation.cluster.namespace)
+    }
+
+    /// Returns the ID with which the DCS provider of this cluster marks VMs.
+    pub async fn management_id(&self) -> Result<String> {
+        let system = read::management_cluster(&self.client).await?;
+        let label = system
+            .labels()
+            .get(MANAGEMENT_ID_LABEL)
+            .filter(|id| !id.is_empty());
+        label
+            .cloned()
+            .or(system.uid())
+            .context("kube-system has no UID")
+    }
+
+    /// Returns the objects of the Cluster, as a backup has them.
+    pub async fn objects(&self) -> Result<Vec<Value>> {
+        let cluster = &self.installation.cluster;
+        Ok(backup::collect_cluster(&self.client, &cluster.namespace, &cluster.name).await?)
+    }
+
+    /// Applies an object server-side.
+    pub async fn apply(&self, object: &Value) -> Result<()> {
+        let name = backup::text(object, "/metadata/name");
+        let parameters = PatchParams::apply("basalt-install").force();
+        transfer::api(&self.client, object)?
+            .patch(name, &parameters, &Patch::Apply(object))
+            .await
+            .with_context(|| format!("cannot apply {} {name}", backup::text(object, "/kind")))?;
+        Ok(())
+    }
+
+    /// Applies a Secret in the namespace of the Cluster.
+    pub async fn apply_secret(&self, mut secret: Secret) -> Result<()> {
+        secret.metadata.namespace = Some(self.installation.cluster.namespace.clone());
+        self.apply(&json!(secret)).await
+    }
+
+    /// Creates a namespace if necessary, and sets the installer's one label of it.
+    pub async fn label_namespace(&self, name: &str, label: &str, value: &str) -> Result<()> {
+        let metadata = json!({"name": name, "labels": {label: value}});
+        self.apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}))
+            .await
     }
 
     /// Returns kubectl or the plugin for the namespace of the Cluster, in the user's folder.
@@ -118,7 +174,7 @@ impl<'a> Kubernetes<'a> {
             ..
         } = self.installation;
         let mut clusterctl = clusterctl::command(&bundle.programs(), &folder.private);
-        clusterctl.args([command, "--v=5"]).args(arguments);
+        clusterctl.arg(command).args(arguments).arg("--v=5");
         clusterctl
             .arg("--config")
             .arg(configuration)

@@ -5,15 +5,16 @@ use std::{
     io::{self, IsTerminal},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use cluster_api::labels::MOVE;
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::core::ObjectMeta;
+use kubectl_basalt::access::terminal;
 
 use crate::site_file::{ShareAddress, Site, SiteFile};
 
-/// Makes `clusterctl move` copy an object that has no owner.
-const MOVE_LABEL: &str = "clusterctl.cluster.x-k8s.io/move";
+const SITE_PASSWORD: &str = "BASALT_SITE_PASSWORD";
 
 #[derive(Clone)]
 pub struct Login {
@@ -31,9 +32,19 @@ pub struct Logins {
 impl Logins {
     /// Asks for the passwords with which the installer itself works.
     pub fn ask(settings: &SiteFile) -> Result<Self> {
+        Self::ask_after(Login::at_site(&settings.site)?, settings)
+    }
+
+    /// Returns whether there is a terminal or a variable for the password of the site.
+    pub fn can_ask() -> bool {
+        io::stdin().is_terminal() || env::var_os(SITE_PASSWORD).is_some()
+    }
+
+    /// Like [`Self::ask`], when the password of the site is known.
+    pub fn ask_after(site: Login, settings: &SiteFile) -> Result<Self> {
         let push_user = settings.registry.push_user.as_deref();
         Ok(Self {
-            site: Login::at_site(&settings.site)?,
+            site,
             push: push_user
                 .map(|user| Login::ask(user, "registry", "BASALT_PUSH_PASSWORD"))
                 .transpose()?,
@@ -60,22 +71,11 @@ impl Logins {
 
 impl Login {
     pub fn at_site(site: &Site) -> Result<Self> {
-        Self::ask(&site.user, "site", "BASALT_SITE_PASSWORD")
+        Self::ask(&site.user, "site", SITE_PASSWORD)
     }
 
-    fn ask(user: &str, place: &str, variable: &str) -> Result<Self> {
-        let password = if let Ok(password) = env::var(variable) {
-            password
-        } else {
-            ensure!(
-                io::stdin().is_terminal(),
-                "without a terminal, set {variable} to the password of {user} at the {place}"
-            );
-            rpassword::prompt_password(format!("Password of {user} at the {place}: "))
-                .context("cannot read the password")?
-        };
-        let password = password.trim_end_matches(['\r', '\n']).to_owned();
-        ensure!(!password.is_empty(), "the password of {user} is empty");
+    pub fn ask(user: &str, place: &str, variable: &str) -> Result<Self> {
+        let password = terminal::password(user, place, variable)?;
         Ok(Self {
             user: user.to_owned(),
             password,
@@ -110,14 +110,18 @@ impl Login {
     }
 }
 
-fn secret(name: &str, values: impl IntoIterator<Item = (&'static str, Option<String>)>) -> Secret {
+/// Returns a Secret that moves with the cluster.
+pub fn secret<'a>(
+    name: &str,
+    values: impl IntoIterator<Item = (&'a str, Option<String>)>,
+) -> Secret {
     let data = values
         .into_iter()
         .filter_map(|(key, value)| Some((key.to_owned(), ByteString(value?.into_bytes()))));
     Secret {
         metadata: ObjectMeta {
             name: Some(name.to_owned()),
-            labels: Some([(MOVE_LABEL.to_owned(), String::new())].into()),
+            labels: Some([(MOVE.to_owned(), String::new())].into()),
             ..ObjectMeta::default()
         },
         data: Some(data.collect()),

@@ -11,6 +11,7 @@
 mod arguments;
 mod bundle;
 mod cluster_file;
+mod deployments;
 mod folder;
 mod installation;
 mod logins;
@@ -24,12 +25,18 @@ mod configuration;
 mod kubernetes;
 mod registry;
 mod share;
+mod store;
 mod temporary;
+mod vms;
 
 // Steps.
+mod backups;
 mod checks;
 mod handover;
+mod kubeconfig;
 mod node_image;
+mod production;
+mod protection;
 mod providers;
 mod report;
 mod session;
@@ -39,6 +46,8 @@ mod waiting;
 mod down;
 mod import;
 mod init;
+mod lost;
+mod rescue;
 mod up;
 
 use std::process::ExitCode;
@@ -72,8 +81,20 @@ async fn run(arguments: Arguments) -> Result<()> {
         Command::Init(options) => init::run(&bundle, &options).await,
         Command::Up(target) => up::run(&Installation::open(bundle, &target.folder)?).await,
         Command::Import(target) => import::run(&Installation::open(bundle, &target.folder)?).await,
-        Command::Down { target, yes } => {
-            down::run(&Installation::open(bundle, &target.folder)?, yes).await
+        Command::Rescue(options) => {
+            rescue::run(
+                &Installation::open(bundle, &options.target.folder)?,
+                &options,
+            )
+            .await
+        }
+        Command::Down { target, yes, lost } => {
+            let installation = Installation::open(bundle, &target.folder)?;
+            if lost {
+                lost::run(&installation, yes).await
+            } else {
+                down::run(&installation, yes).await
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One run of a command. However it ends, its processes are stopped, and a failure leaves a report.
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use kubectl_basalt::support::Archive;
 
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     kubernetes::Kubernetes,
     logins::Login,
     report,
-    state::{Phase, State},
+    state::{Phase, State, Step},
     temporary::Temporary,
 };
 
@@ -34,6 +34,31 @@ impl<'a> Session<'a> {
         })
     }
 
+    /// Fails during a rescue, which only that command can end.
+    pub fn ensure_no_rescue(&self) -> Result<()> {
+        ensure!(
+            self.state.rescue.is_none(),
+            "`rescue` has not ended; run it again first"
+        );
+        Ok(())
+    }
+
+    /// Records that the cluster has its own objects, although this folder has not moved them.
+    pub fn adopt(&mut self) -> Result<()> {
+        self.state.origin = Some(self.installation.origin());
+        self.enter(Phase::SelfManaged)
+    }
+
+    /// Forgets a cluster that is deleted.
+    pub async fn reset(&mut self) -> Result<()> {
+        let folder = &self.installation.folder;
+        folder::remove(&folder.kubeconfig())?;
+        self.state = State::default();
+        self.state.save(folder)?;
+        folder::remove(&folder.rescue())?;
+        self.erase_temporary().await
+    }
+
     /// Keeps passwords out of the report.
     pub fn hide<'b>(&mut self, logins: impl IntoIterator<Item = &'b Login>) {
         for login in logins {
@@ -51,8 +76,10 @@ impl<'a> Session<'a> {
     pub async fn temporary(&mut self) -> Result<&mut Temporary<'a>> {
         let installation = self.installation;
         let bundle = &installation.bundle;
+        let step = self.state.rescue.as_ref().map(|rescue| rescue.step);
         let temporary = match (self.temporary.take(), self.state.phase) {
             (Some(running), _) => running,
+            (None, _) if step == Some(Step::Restoring) => Temporary::resume(installation).await?,
             (None, Phase::Preparing) => {
                 Temporary::create(installation, bundle.required_providers()).await?
             }
@@ -80,7 +107,8 @@ impl<'a> Session<'a> {
         folder::remove(&self.installation.folder.temporary())
     }
 
-    async fn stop(&mut self) {
+    /// Stops the temporary cluster, and keeps its data.
+    pub async fn stop(&mut self) {
         if let Some(temporary) = self.temporary.take() {
             temporary.stop().await;
         }

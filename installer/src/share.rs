@@ -1,8 +1,8 @@
 //! The NFS share, as this computer has mounted it.
 
 use std::{
-    fs::Permissions,
-    os::unix::fs::{MetadataExt, PermissionsExt},
+    fs::{Permissions, TryLockError},
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
     path::{Path, PathBuf},
 };
 
@@ -12,6 +12,8 @@ use tokio::{
     fs::{self, File},
     io::BufReader,
 };
+
+use crate::site_file::Share;
 
 /// The user and the group of the adapter in its Pod.
 const ADAPTER_ID: u32 = 65532;
@@ -44,6 +46,38 @@ pub fn check(share: &Path, files: &[PathBuf]) -> Result<Vec<String>> {
         ));
     }
     Ok(doubts)
+}
+
+/// Creates the directory for backups, and returns its group. The add-on in the cluster and that of
+/// a rescue run as different users, so all files in it belong to this group.
+pub fn prepare_backups(share: &Share) -> Result<u32> {
+    let directory = share.backups();
+    if !directory.try_exists()? {
+        let new = tempfile::tempdir_in(&share.directory)?;
+        // If the user is not in the group of the share, the user's own serves as well.
+        let _ = chown(&new, None, Some(share.directory.metadata()?.gid()));
+        std::fs::set_permissions(&new, Permissions::from_mode(0o2775))?;
+        std::fs::rename(&new, &directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
+    }
+    Ok(directory.metadata()?.gid())
+}
+
+/// Keeps other computers from rescuing the same cluster while the file is open.
+pub fn lock_rescue(share: &Share, cluster: &str) -> Result<std::fs::File> {
+    let path = share
+        .directory
+        .join(format!("rescue-{}.lock", cluster.replace('/', "_")));
+    let file = std::fs::File::create(&path)
+        .with_context(|| format!("cannot write {}; mount the share", path.display()))?;
+    // This fails for the file of another user, who has done the same.
+    let _ = file.set_permissions(Permissions::from_mode(0o666));
+    // A share without locks must not prevent a rescue.
+    ensure!(
+        !matches!(file.try_lock(), Err(TryLockError::WouldBlock)),
+        "another basalt-install is rescuing {cluster}; wait for it, or interrupt it"
+    );
+    Ok(file)
 }
 
 pub fn check_space(directory: &Path, bytes: u64) -> Result<()> {

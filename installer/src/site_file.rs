@@ -11,11 +11,45 @@ use url::Url;
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct SiteFile {
+    #[serde(default)]
+    pub format: Format,
     pub site: Site,
     pub share: Share,
     pub vm_template: VmTemplate,
     #[serde(default)]
     pub registry: RegistryUsers,
+    /// The store of the backups, in place of the share.
+    pub s3: Option<Bucket>,
+}
+
+/// Format 1, which is also that of a file without a number.
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(try_from = "u32")]
+pub struct Format;
+
+impl TryFrom<u32> for Format {
+    type Error = Error;
+
+    fn try_from(number: u32) -> Result<Self> {
+        ensure!(
+            number == 1,
+            "format: this installer reads 1; use a later bundle for {number}"
+        );
+        Ok(Self)
+    }
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Bucket {
+    pub endpoint: String,
+    #[serde(rename = "bucket")]
+    pub name: String,
+    pub access_key_id: String,
+    pub region: Option<String>,
+    pub prefix: Option<String>,
+    pub path_style: Option<bool>,
+    pub certificate: Option<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -34,6 +68,16 @@ pub struct Site {
 pub struct Share {
     pub address: ShareAddress,
     pub directory: PathBuf,
+}
+
+impl Share {
+    /// The directory on the share that is the volume of the add-on for backups.
+    pub const BACKUPS: &str = "backups";
+
+    /// Returns its path on this computer.
+    pub fn backups(&self) -> PathBuf {
+        self.directory.join(Self::BACKUPS)
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -136,6 +180,7 @@ impl SiteFile {
             share,
             vm_template,
             registry,
+            ..
         } = self;
         let fields = |fields: &[(&str, Option<&str>)]| -> String {
             fields
@@ -166,11 +211,14 @@ impl SiteFile {
         ]);
         format!(
             "# basalt-install reads this file, and asks for the passwords.\n\
+             format: 1\n\
              site:\n{login}  \
              certificate: | # That of VRM itself, or of its authority.\n{certificate}\
-             share: # For the node image and for bootstrap ISOs.\n{share}\
+             share: # For the node image, bootstrap ISOs and backups.\n{share}\
              vmTemplate: # For the import of the node image. Optional: osVersion, firmware.\n{vm_template}\
-             registry: # Its name and its authority are in cluster.yaml.\n{users}"
+             registry: # Its name and its authority are in cluster.yaml.\n{users}\
+             # To keep the backups in a bucket instead:\n\
+             # s3: {{endpoint: s3.example.com, bucket: backups, accessKeyId: ID}}\n"
         )
     }
 }
@@ -203,12 +251,21 @@ mod tests {
     }
 
     #[test]
+    fn reads_a_file_without_a_format_and_the_example_of_a_bucket() {
+        let text = example().render().replace("format: 1\n", "");
+        assert_eq!(SiteFile::parse(&text).unwrap(), example());
+        let file = SiteFile::parse(&text.replace("# s3:", "s3:")).unwrap();
+        assert_eq!(file.s3.unwrap().name, "backups");
+    }
+
+    #[test]
     fn names_the_mistake_and_shows_no_password() {
         for (right, wrong, expected) in [
             ("site:\n", "site:\n  password: hunter2\n", "password"),
             ("https://", "https://me:hunter2@", "site.url"),
             ("https://", "http://", "site.url"),
             ("nas:/", "nfs://nas/", "HOST:/PATH"),
+            ("format: 1", "format: 2\nnew: 1", "later bundle"),
             ("/mnt", "~", "share.directory"),
             ("pullUser", "pulluser", "pullUser"),
         ] {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -10,6 +11,8 @@ use crate::folder::{self, Folder};
 
 pub const FILE: &str = "state.json";
 const FORMAT: u32 = 1;
+/// The format during a rescue, whose temporary cluster an earlier installer would erase.
+const RESCUE_FORMAT: u32 = 2;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -20,6 +23,50 @@ pub struct State {
     pub origin: Option<Origin>,
     /// The objects that the last move may have copied.
     pub moved: BTreeSet<Object>,
+    /// The ID with which the cluster marks the VMs that it manages.
+    pub management_id: Option<String>,
+    /// A repair or restore that the user has confirmed. The phase is `SelfManaged` meanwhile.
+    pub rescue: Option<Rescue>,
+}
+
+/// What the user has confirmed, and how far it has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rescue {
+    pub step: Step,
+    /// Without one, the quorum is repaired.
+    pub snapshot: Option<NamedTime>,
+    /// Whether the cluster answers, so that its current objects and data are saved.
+    pub is_rollback: bool,
+    /// The Machines that are given up, because their VMs do not run.
+    pub lost: Vec<String>,
+    /// URNs of the VMs that are stopped, because their providers cannot be paused.
+    pub stop: Vec<String>,
+    /// URNs of the VMs that are deleted, because they have no Machine.
+    pub delete: Vec<String>,
+}
+
+/// Identifies a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedTime {
+    pub name: String,
+    pub time: Timestamp,
+}
+
+/// The steps of a rescue, in their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    /// The providers in the cluster may still act.
+    #[default]
+    Pausing,
+    /// The temporary cluster gets paused objects.
+    Importing,
+    /// Only in this step does the temporary cluster act.
+    Restoring,
+    /// The cluster gets paused objects.
+    Returning,
+    /// The cluster may act again.
+    Resuming,
 }
 
 /// Which management cluster has the objects.
@@ -76,7 +123,8 @@ impl State {
             let has_keys = folder.temporary().exists() || folder.kubeconfig().exists();
             ensure!(
                 !has_keys,
-                "{} is missing; restore it from a copy of the folder",
+                "{} is missing; restore it from a copy of the folder. For a finished installation, \
+                 you can also use a new folder with only the two files and private/backup.key",
                 path.display()
             );
             let state = Self::default();
@@ -89,7 +137,7 @@ impl State {
     fn parse(text: &str) -> Result<Self> {
         let stored: Value = serde_json::from_str(text)?;
         ensure!(
-            stored["format"] == FORMAT,
+            stored["format"] == FORMAT || stored["format"] == RESCUE_FORMAT,
             "it has the format {}; use a later bundle",
             stored["format"]
         );
@@ -98,7 +146,11 @@ impl State {
 
     pub fn save(&self, folder: &Folder) -> Result<()> {
         let mut stored = serde_json::to_value(self)?;
-        stored["format"] = FORMAT.into();
+        stored["format"] = self
+            .rescue
+            .as_ref()
+            .map_or(FORMAT, |_| RESCUE_FORMAT)
+            .into();
         folder::replace(&folder.private.join(FILE), format!("{stored:#}\n"))
     }
 }
@@ -115,7 +167,7 @@ mod tests {
             "moved": [{"apiVersion": "v1", "kind": "Secret", "namespace": "default", "name": "a"}]
         }"#;
         assert!(State::parse(stored).unwrap().phase == Phase::MovingIn);
-        let error = State::parse(r#"{"format": 2}"#).err().unwrap();
+        let error = State::parse(r#"{"format": 3}"#).err().unwrap();
         assert!(error.to_string().contains("later bundle"));
     }
 }

@@ -8,7 +8,7 @@ use local_cluster::{
     managers::Installed,
     ports::{self, Ports},
     process::{Process, path_flag},
-    providers::{ALL, BOOTSTRAP, DCS},
+    providers::{ALL, BACKUP, BOOTSTRAP, DCS},
 };
 
 use crate::{
@@ -29,21 +29,21 @@ pub struct Temporary<'a> {
 }
 
 impl<'a> Temporary<'a> {
-    /// Deletes an earlier temporary cluster, and starts an empty one with these providers.
+    /// Deletes an earlier temporary cluster, and starts an empty one with the kinds of these
+    /// providers.
     pub async fn create(
         installation: &'a Installation,
         providers: impl Iterator<Item = &Provider>,
     ) -> Result<Self> {
         folder::remove(&installation.folder.temporary())?;
         fs::create_dir(installation.folder.temporary())?;
-        let mut temporary = Self::start(installation).await?;
+        let temporary = Self::start(installation).await?;
         configuration::write_temporary(installation)?;
         let configuration = configuration::of_temporary(installation);
         temporary
             .access
             .clusterctl("init", &configuration, providers.map(Provider::argument))
             .await?;
-        temporary.start_providers().await?;
         Ok(temporary)
     }
 
@@ -115,6 +115,27 @@ impl<'a> Temporary<'a> {
             manager.wait_ready().await?;
             self.providers.push(manager.process);
         }
+        Ok(())
+    }
+
+    /// Starts the add-on for backups, with the share of this computer.
+    pub async fn start_backups(&mut self) -> Result<()> {
+        let Installation {
+            bundle,
+            folder,
+            settings,
+            ..
+        } = self.access.installation;
+        let mut installed = Installed::read(&self.management, BACKUP).await?;
+        installed.add_arguments(vec![
+            path_flag("scratch-dir", folder.temporary().join("scratch")),
+            path_flag("store-dir", settings.share.backups()),
+            path_flag("etcd-dir", bundle.root.join("etcd")),
+            "--store-group-writable".to_owned(),
+        ]);
+        let mut manager = installed.start()?;
+        manager.wait_ready().await?;
+        self.providers.push(manager.process);
         Ok(())
     }
 

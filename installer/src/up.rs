@@ -1,10 +1,10 @@
 //! `basalt-install up`.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
-    Api, ResourceExt,
-    api::{DeleteParams, ListParams, Patch, PatchParams},
+    Api,
+    api::{DeleteParams, ListParams},
 };
 
 use crate::{
@@ -14,11 +14,13 @@ use crate::{
     folder::{self, CLUSTER_FILE, SITE_FILE},
     handover, import,
     installation::Installation,
+    kubeconfig,
     kubernetes::Kubernetes,
     logins::Logins,
-    node_image, providers, report,
+    node_image, production, protection, providers, report,
     session::Session,
     state::{Origin, Phase},
+    store::Store,
     waiting::{self, Goal},
 };
 
@@ -30,43 +32,53 @@ pub async fn run(installation: &Installation) -> Result<()> {
         ..
     } = installation;
     let mut session = Session::new(installation)?;
-    let mut logins = None;
-    if matches!(
-        session.state.phase,
-        Phase::Preparing | Phase::Creating | Phase::MovingIn
-    ) {
-        if let Some(origin) = &session.state.origin {
-            ensure_same(origin, &installation.origin())?;
-        }
-        logins =
-            Some(Logins::ask(settings)?.with_pull_user(settings.registry.pull_user.as_deref())?);
+    session.ensure_no_rescue()?;
+    let phase = session.state.phase;
+    if phase == Phase::SelfManaged && !Logins::can_ask() {
+        return session.run(renew_only).await;
     }
-    session.hide(logins.iter().flat_map(Logins::all));
+    if let (Phase::Creating | Phase::MovingIn, Some(origin)) = (phase, &session.state.origin) {
+        ensure_same(origin, &installation.origin())?;
+    }
+    let logins = Logins::ask(settings)?.with_pull_user(settings.registry.pull_user.as_deref())?;
+    let store = Store::ask(installation)?;
+    session.hide(logins.all().chain(&store.login));
     let work = async |session: &mut Session<'_>| {
         handover::recover(session).await?;
         ensure!(
             session.state.phase != Phase::Deleting,
             "`down` has begun to delete the cluster; run it again first"
         );
-        if let Some(logins) = &logins
-            && session.state.phase != Phase::SelfManaged
+        // This folder may replace a lost one.
+        if phase == Phase::Preparing
+            && let Ok(own) = kubeconfig::connect(&store).await
+            && own.cluster().await?.is_some()
         {
-            prepare(session, logins).await?;
-            install(session, logins).await?;
+            session.adopt()?;
+        }
+        prepare(session, &logins, &store).await?;
+        if session.state.phase != Phase::SelfManaged {
+            install(session, &logins).await?;
         }
         session.erase_temporary().await?;
-        let own = Kubernetes::own(installation).await?;
-        screen
-            .stage(
-                "Waiting until the cluster manages itself",
-                waiting::until(&own, Goal::Done),
-            )
-            .await
+        production::finish(session, &logins, &store).await
     };
     session.run(work).await?;
     folder::remove(&folder.path.join(report::FILE))?;
     screen.print(&next_steps(installation));
     Ok(())
+}
+
+/// Does what a script can do for a finished installation without any password.
+async fn renew_only(session: &mut Session<'_>) -> Result<()> {
+    let installation = session.installation;
+    installation
+        .screen
+        .print("Without passwords, the kubeconfig is renewed, but no setting is applied.");
+    session.erase_temporary().await?;
+    let own = Kubernetes::own(installation).await?;
+    kubeconfig::save(&own).await?;
+    production::wait(&own).await
 }
 
 /// clusterctl does not change providers that an earlier run has installed.
@@ -84,8 +96,8 @@ fn ensure_same(origin: &Origin, now: &Origin) -> Result<()> {
     Ok(())
 }
 
-/// The stages before the cluster exists.
-async fn prepare(session: &mut Session<'_>, logins: &Logins) -> Result<()> {
+/// The stages that do not change the cluster.
+async fn prepare(session: &mut Session<'_>, logins: &Logins, store: &Store<'_>) -> Result<()> {
     let installation = session.installation;
     let Installation {
         screen,
@@ -95,7 +107,10 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins) -> Result<()> {
     } = installation;
     let checked = async {
         let mut checks = Checks::of_import(session, logins).await?;
-        checks.add_cluster(session, logins).await;
+        checks.add_settings(logins, store).await;
+        if session.state.phase != Phase::SelfManaged {
+            checks.add_cluster(session).await;
+        }
         checks.finish()
     };
     let inventory = screen.stage("Checking", checked).await?;
@@ -123,27 +138,15 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins) -> Result<()> {
 
 async fn install(session: &mut Session<'_>, logins: &Logins) -> Result<()> {
     let installation = session.installation;
-    let Installation {
-        screen, cluster, ..
-    } = installation;
+    let screen = &installation.screen;
     let of_site = Adapter::new(installation, &logins.site).secret;
-    let of_registry = logins
-        .pull
-        .as_ref()
-        .zip(cluster.registry_login_secret())
-        .map(|(login, name)| login.registry_secret(name));
     let temporary = session.active_temporary().await?;
-    for secret in [&of_site].into_iter().chain(&of_registry) {
-        let parameters = PatchParams::apply("basalt-install").force();
-        temporary
-            .secrets()
-            .patch(&secret.name_any(), &parameters, &Patch::Apply(secret))
-            .await?;
-    }
+    production::apply_logins(&temporary, logins).await?;
     session.state.origin = Some(installation.origin());
     session.enter(Phase::Creating)?;
     let created = session.temporary().await?.while_running(create(&temporary));
     let own = screen.stage("Creating the cluster", created).await?;
+    protection::refuse_nfs_volumes(&own).await?;
     screen
         .stage("Installing the providers", providers::install(&own))
         .await?;
@@ -165,16 +168,7 @@ async fn create<'a>(temporary: &Kubernetes<'a>) -> Result<Kubernetes<'a>> {
         .kubectl(&["apply", "--filename", CLUSTER_FILE], None)
         .await?;
     waiting::until(temporary, Goal::Done).await?;
-    let secret = temporary
-        .secrets()
-        .get(&format!("{}-kubeconfig", installation.cluster.name))
-        .await?;
-    let kubeconfig = secret
-        .data
-        .unwrap_or_default()
-        .remove("value")
-        .context("the cluster has no kubeconfig")?;
-    folder::replace(&installation.folder.kubeconfig(), kubeconfig.0)?;
+    kubeconfig::save(temporary).await?;
 
     // All machines have joined, and their tokens would remain valid for days.
     let own = Kubernetes::own(installation).await?;
@@ -196,8 +190,8 @@ fn next_steps(installation: &Installation) -> String {
     . {folder}/env
 
 Next steps, with their pages in {manual}:
-1. Set up backups, because the only copy of the cluster's keys is in the cluster (backup.md):
-    clusterctl init --config {folder}/clusterctl.yaml --addon backup
+1. Copy {folder}/private/backup.key to a safe place. With it and the two files,
+   `basalt-install rescue` brings the cluster back from its backups (rescue.md).
 2. From now on, change the cluster with its file and kubectl (clusters.md):
     kubectl basalt plan --filename {folder}/cluster.yaml
     kubectl apply --filename {folder}/cluster.yaml"

@@ -14,15 +14,21 @@ use kubectl_basalt::{
     watch::{History, Sample, Verdict},
 };
 
-use crate::{configuration::shell_word, installation::Installation, kubernetes::Kubernetes};
+use crate::{
+    configuration::shell_word, installation::Installation, kubernetes::Kubernetes, screen::Screen,
+};
 
-const INTERVAL: Duration = Duration::from_secs(2);
+pub const INTERVAL: Duration = Duration::from_secs(2);
 /// Time without progress after which the cause is shown, even if nothing is blocked.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(300);
 /// Time for which a cluster may be blocked.
-const BLOCKED_LIMIT: Duration = Duration::from_secs(900);
+pub const BLOCKED_LIMIT: Duration = Duration::from_secs(900);
 /// Time for which it may make no progress. A site can take hours to zero the disks of a clone.
-const UNCHANGED_LIMIT: Duration = Duration::from_secs(3 * 3600);
+pub const UNCHANGED_LIMIT: Duration = Duration::from_secs(3 * 3600);
+
+/// A kubelet waits up to five minutes before it restarts an API server, and then a provider.
+const RETRY_LIMIT: Duration = Duration::from_secs(720);
+const SHOW_FAILURE_EVERY: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
@@ -85,6 +91,24 @@ pub async fn until(management: &Kubernetes<'_>, goal: Goal) -> Result<()> {
             "nothing has changed for {} minutes: {sample}",
             limit.as_secs() / 60
         );
+    }
+}
+
+/// Repeats work that is safe to repeat, while API servers or webhooks start.
+pub async fn retry<T>(screen: &Screen, mut work: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let started = Instant::now();
+    let mut shown = started;
+    loop {
+        let error = match work().await {
+            Err(error) if started.elapsed() < RETRY_LIMIT => error,
+            result => return result,
+        };
+        screen.log(&format!("{error:#}"));
+        if shown.elapsed() > SHOW_FAILURE_EVERY {
+            screen.detail(&format!("trying again: {error:#}"));
+            shown = Instant::now();
+        }
+        tokio::time::sleep(INTERVAL).await;
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use serde_json::json;
 use tempfile::TempDir;
 
 const PASSWORD: &str = "canary 5d1e";
@@ -20,6 +21,7 @@ case $1 in
 certificate) echo '{"fingerprint": "3F:A2", "caBundle": "PEM"}' ;;
 inventory) cat > secret; echo '{"vmTemplates": ["other"], "computeClusters": ["c"],
     "portGroups": ["a/b"], "datastores": ["d"], "datastoreClusters": []}' ;;
+vms) cat > secret; cat vms ;;
 esac
 "#;
 
@@ -118,6 +120,7 @@ fn init_keeps_passwords_out_of_files_arguments_and_variables() {
         ("prod/site.yaml", "pullUser: nodes"),
         ("prod/cluster.yaml", "loginSecret: registry-login"),
         ("prod/cluster.yaml", "vmTemplate: basalt-node-v1.36.8-a"),
+        ("prod/cluster.yaml", "value: baseline"),
         ("calls", "inventory"),
     ] {
         let text = bundle.read(file);
@@ -159,6 +162,47 @@ fn lost_data_is_not_taken_for_a_new_installation() {
     bundle.write("prod/private/kubeconfig", "");
     fs::remove_file(bundle.0.path().join(state)).unwrap();
     bundle.refuses("up prod", &["state.json is missing"]);
+}
+
+#[test]
+fn down_reports_no_deletion_in_a_folder_that_has_replaced_a_lost_one() {
+    let bundle = Bundle::initialized();
+    let output = bundle.command("down prod --yes").output().unwrap();
+    assert!(
+        String::from_utf8(output.stdout)
+            .unwrap()
+            .contains("none was deleted")
+    );
+
+    bundle.write("prod/private/kubeconfig", "saved");
+    bundle.refuses("down prod --yes", &["down --lost"]);
+    assert_eq!(bundle.read("prod/private/kubeconfig"), "saved");
+}
+
+#[test]
+fn down_lost_deletes_only_the_confirmed_vms_of_its_cluster() {
+    let bundle = Bundle::initialized();
+    let list = |vms: &[(&str, &str, &str)]| {
+        let vm = |&(name, cluster, manager): &(&str, &str, &str)| {
+            let mark = json!({"resource": name, "cluster": cluster, "managementCluster": manager});
+            json!({"name": name, "urn": name, "status": "running", "mark": mark})
+        };
+        let vms: Vec<_> = vms.iter().map(vm).collect();
+        bundle.write("vms", &json!({"vms": vms, "volumes": []}).to_string());
+    };
+    let vms = [
+        ("own", "default/prod", "a"),
+        ("shop", "default/shop", "a"),
+        ("twin", "default/prod", "b"),
+    ];
+    list(&vms);
+    bundle.refuses("down prod --lost --yes", &["managementId"]);
+    list(&vms[..2]);
+    bundle.refuses("down prod --lost", &["not confirmed"]);
+    assert!(!bundle.read("calls").contains("--delete"));
+    // This adapter reports a success, and deletes nothing.
+    bundle.refuses("down prod --lost --yes", &["still has 1"]);
+    assert!(bundle.read("calls").contains("vms --delete=own\n"));
 }
 
 #[test]

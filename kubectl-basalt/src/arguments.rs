@@ -53,8 +53,8 @@ const KINDS: &[Kind] = &[
 
 /// Write, preview, explain and restore Cluster API clusters on DCS.
 ///
-/// Only `backup`, `restore` and `rotate` change a cluster. Only `new`, `plan`, `orphans`, `site`,
-/// `report`, and `doctor` with `--sites` or `--network` read Secrets.
+/// Only `backup`, `restore` and `rotate` change a cluster. Only `new`, `namespace`, `plan`,
+/// `orphans`, `site`, `report`, and `doctor` with `--sites` or `--network` read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]
@@ -85,6 +85,18 @@ pub enum Command {
     #[command(after_help = "Examples:\n  kubectl basalt new prod\n  \
         kubectl basalt new prod --identity blue --workers 4 --worker-addresses 10.0.1.21-29")]
     New(Box<New>),
+    /// Create a namespace for further clusters, with the class and the Secrets of an existing one
+    ///
+    /// The Secrets have the logins for the site, the registry and the store, and the backup key. So
+    /// give only administrators access to the namespace; teams get identities instead. Run the
+    /// command again after one of these Secrets has changed.
+    Namespace {
+        /// Name of the namespace
+        name: String,
+        /// Cluster whose Secrets are copied [default: the one that manages itself]
+        #[arg(long, value_name = "[NAMESPACE/]CLUSTER")]
+        like: Option<String>,
+    },
     /// Show what applying the file of a cluster would do, and change nothing
     ///
     /// The plan has the changed settings, the machines that are created, replaced or deleted, the
@@ -206,8 +218,8 @@ pub enum Command {
     /// List the container images that clusters need, and carry them to a site without internet
     /// access
     ///
-    /// These commands read files, and need no cluster. `save` and `push` run skopeo, and use the
-    /// logins of `skopeo login`.
+    /// These commands read files, and need no cluster. `save` runs skopeo, and uses the logins of
+    /// `skopeo login`. `push` also works without it.
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  \
         kubectl basalt images list --registry registry.example.com/kubernetes --release target/releases prod.yaml\n  \
@@ -268,6 +280,10 @@ pub enum Images {
         /// Directory with the authority of the registry as a file *.crt [default: that of skopeo]
         #[arg(long, value_name = "DIR")]
         cert_dir: Option<PathBuf>,
+        /// User at the registry. The password is asked for, unless `BASALT_PUSH_PASSWORD` has it
+        /// [default: skopeo pushes with its logins if it is installed, and otherwise no login]
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
     },
 }
 
@@ -296,6 +312,11 @@ pub struct ImageSelection {
 pub struct New {
     #[command(flatten)]
     pub flags: new::Flags,
+    /// Take the login, registry, placement, network, VM template and backups from this cluster, or
+    /// with '' from none [default: the one in the namespace that manages itself, unless you name a
+    /// login]
+    #[arg(long, value_name = "[NAMESPACE/]CLUSTER")]
+    pub like: Option<String>,
     /// File to write, which must not exist [default: NAME.yaml]
     #[arg(short, long, value_name = "FILE")]
     pub filename: Option<PathBuf>,

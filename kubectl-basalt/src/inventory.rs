@@ -11,6 +11,8 @@ pub struct Inventory {
     pub vm_templates: Option<Vec<String>>,
     /// Compute clusters.
     pub compute_clusters: Option<Vec<String>>,
+    /// Those with DRS and at least three hosts.
+    pub drs_compute_clusters: Option<Vec<String>>,
     /// Paths of VM folders.
     pub folders: Option<Vec<String>>,
     /// Port groups as `SWITCH/NAME`.
@@ -27,6 +29,7 @@ impl Inventory {
         Self {
             vm_templates: self.vm_templates.or(other.vm_templates),
             compute_clusters: self.compute_clusters.or(other.compute_clusters),
+            drs_compute_clusters: self.drs_compute_clusters.or(other.drs_compute_clusters),
             folders: self.folders.or(other.folders),
             port_groups: self.port_groups.or(other.port_groups),
             datastores: self.datastores.or(other.datastores),
@@ -63,6 +66,7 @@ impl Limits {
         Inventory {
             vm_templates: limit(&self.names.vm_templates),
             compute_clusters: limit(&self.names.compute_clusters),
+            drs_compute_clusters: None,
             folders: limit(&self.names.folders),
             port_groups: limit(&self.names.port_groups),
             datastores: datastores.or(no_storage.clone()),

@@ -1,5 +1,5 @@
 //! `kubectl basalt`: reads objects of a management cluster and prints why they are not moving. Only
-//! the commands for backups, restores and rotations write.
+//! the commands for namespaces, backups, restores and rotations write.
 
 #![forbid(unsafe_code)]
 
@@ -8,6 +8,7 @@ mod arguments;
 mod backup;
 mod dry_run;
 mod explain;
+mod like;
 mod new_file;
 mod own_cluster;
 mod preview;
@@ -25,7 +26,7 @@ use clap::Parser;
 use jiff::Timestamp;
 use kubectl_basalt::{
     access::{
-        adapter, outage,
+        adapter, expiry, outage,
         read::{self, Target},
         sites,
     },
@@ -68,6 +69,9 @@ async fn run(arguments: &Arguments) -> Result<u8> {
     };
     let connect = async || -> Result<Target> {
         let target = read::connect(&arguments.connection, silence).await?;
+        if let Some(warning) = expiry::of_login(&arguments.connection).await {
+            eprintln!("warning: {warning}");
+        }
         outage::probe(&target.client).await?;
         Ok(target)
     };
@@ -89,6 +93,9 @@ async fn run(arguments: &Arguments) -> Result<u8> {
                 Err(error) => Err(outage::explain(error, &arguments.connection).await),
             };
             new_file::run(target, options).await
+        }
+        Command::Namespace { name, like } => {
+            like::prepare_namespace(&connect().await?, name, like.as_deref()).await
         }
         Command::Plan(options) => {
             preview::run(

@@ -6,16 +6,17 @@ use std::{
     path::PathBuf,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use kube::ResourceExt;
 use kubectl_basalt::{
     access::{read::Target, terminal},
     class,
     inventory::SiteFacts,
-    new::{self, Ask},
+    new::{self, Ask, Model},
     orphans::Login,
 };
 
-use crate::{arguments::New, site_facts};
+use crate::{arguments::New, like, site_facts};
 
 /// Writes the file. Flags can replace everything that the management cluster would provide.
 pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
@@ -29,6 +30,25 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
         !path.exists(),
         "{file} exists; edit it, or name another file with --filename"
     );
+    // Another login can belong to another site.
+    let has_login = flags.identity.is_some() || flags.credentials_secret.is_some();
+    let model = match (&target, options.like.as_deref()) {
+        (_, Some("")) | (Err(_), None) => None,
+        (_, None) if has_login => None,
+        (Ok(target), like) => like::model(target, like).await?,
+        (Err(error), Some(_)) => bail!("--like: {error:#}"),
+    };
+    let flags = &match &model {
+        Some(model) => {
+            eprintln!(
+                "The defaults are those of the cluster {}. Check that no other device in the subnet \
+                 has the vrid in the file.",
+                model.cluster.name_any()
+            );
+            model.complete(flags.clone())
+        }
+        None => flags.clone(),
+    };
     let saved = site_facts::saved_inventory(&options.site)?;
     let site = match &target {
         Ok(target) => {
@@ -52,7 +72,13 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
     let ask = io::stdin()
         .is_terminal()
         .then_some::<Ask<'_>>(&mut on_terminal);
-    let text = new::file(flags, &site.limits.allowed().or(site.inventory), ask)?;
+    let additions = model.as_ref().map(Model::additions).unwrap_or_default();
+    let text = new::file(
+        flags,
+        &site.limits.allowed().or(site.inventory),
+        additions,
+        ask,
+    )?;
     File::create_new(&path)
         .and_then(|mut created| created.write_all(text.as_bytes()))
         .with_context(|| format!("cannot write {file}"))?;

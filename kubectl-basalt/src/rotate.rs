@@ -49,8 +49,8 @@ pub async fn run(target: &Target, options: &Rotate) -> Result<u8> {
     {
         println!(
             "Cluster {name} manages itself, and your login may fail after {stage:?}, so this \
-             command stops there. Then save a new one with `clusterctl get kubeconfig {name}`, \
-             and continue with that."
+             command stops there. Then get a new one with `basalt-install up`, or write \
+             `clusterctl get kubeconfig {name}` to a new file, and continue with that."
         );
         spec.target = stage;
     }

@@ -3,16 +3,13 @@
 use std::{collections::BTreeSet, fs};
 
 use anyhow::{Context, Result};
-use cluster_api::labels::{DELETE_FOR_MOVE, PAUSED};
+use backup::transfer::{self, patch};
+use cluster_api::labels::PAUSED;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::{
-    Api, ResourceExt,
-    api::{DeleteParams, ListParams, Patch, PatchParams},
-    core::{ApiResource, DynamicObject, GroupVersion},
-};
+use kube::{Api, ResourceExt, api::ListParams, core::DynamicObject};
 use kubectl_basalt::access::read;
 use local_cluster::process::path_flag;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::decide::{ClusterState, Holding};
 use crate::{configuration, folder, kubernetes::Kubernetes, state::Object};
@@ -111,55 +108,21 @@ pub async fn resume(management: &Kubernetes<'_>) -> Result<()> {
         .await?;
     }
     let name = &management.installation.cluster.name;
-    Ok(patch(
-        &management.api(&read::CLUSTER),
-        name,
-        json!({"spec": {"paused": null}}),
-    )
-    .await?)
+    Ok(transfer::resume(&management.api(&read::CLUSTER), name).await?)
 }
 
 /// Deletes the paused copy of an object as clusterctl does, so that nothing changes at the site.
 pub async fn remove_copy(management: &Kubernetes<'_>, object: &Object) -> Result<()> {
-    let api = api(management, object)?;
-    let removed = async {
-        patch(
-            &api,
-            &object.name,
-            json!({"metadata": {"annotations": {DELETE_FOR_MOVE: ""}}}),
-        )
-        .await?;
-        api.delete(&object.name, &DeleteParams::background())
-            .await?;
-        patch(
-            &api,
-            &object.name,
-            json!({"metadata": {"finalizers": null}}),
-        )
+    transfer::remove_copy(&api(management, object)?, &object.name)
         .await
-    };
-    match removed.await {
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        result => result
-            .with_context(|| format!("cannot remove the copy of {} {}", object.kind, object.name)),
-    }
-}
-
-async fn patch(api: &Api<DynamicObject>, name: &str, change: Value) -> kube::Result<()> {
-    api.patch(name, &PatchParams::default(), &Patch::Merge(change))
-        .await
-        .map(drop)
+        .with_context(|| format!("cannot remove the copy of {} {}", object.kind, object.name))
 }
 
 fn api(management: &Kubernetes<'_>, object: &Object) -> Result<Api<DynamicObject>> {
-    let kind = object
-        .api_version
-        .parse::<GroupVersion>()?
-        .with_kind(&object.kind);
-    let resource = ApiResource::from_gvk(&kind);
-    let client = management.client.clone();
-    Ok(match &object.namespace {
-        Some(namespace) => Api::namespaced_with(client, namespace, &resource),
-        None => Api::all_with(client, &resource),
-    })
+    let head = json!({
+        "apiVersion": object.api_version,
+        "kind": object.kind,
+        "metadata": {"namespace": object.namespace},
+    });
+    transfer::api(&management.client, &head)
 }

@@ -3,7 +3,9 @@
 
 pub mod adapter;
 pub mod client;
+pub mod expiry;
 pub mod outage;
+pub mod push;
 pub mod read;
 pub mod sites;
 pub mod terminal;

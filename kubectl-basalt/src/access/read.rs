@@ -70,6 +70,12 @@ pub const PROVIDER: Kind = Kind::new("clusterctl.cluster.x-k8s.io", "v1alpha3", 
 pub const CLASS: Kind = Kind::new(CORE, "v1beta2", "ClusterClass");
 /// The kind that names the site of a cluster.
 pub const DCS_CLUSTER: Kind = Kind::new(INFRASTRUCTURE, "v1beta1", "DCSCluster");
+/// The kind of machines.
+pub const MACHINE: Kind = Kind::new(CORE, "v1beta2", "Machine");
+/// The kind of pools of addresses.
+pub const POOL: Kind = Kind::new(INFRASTRUCTURE, "v1beta1", "DCSIpHostnamePool");
+/// The kind of backups.
+pub const BACKUP: Kind = Kind::new(operations::GROUP, "v1alpha1", "EtcdBackup");
 /// The kind of add-ons.
 pub const RESOURCE_SET: Kind = Kind::new(ADD_ONS, "v1beta2", "ClusterResourceSet");
 const CONFIG: Kind = Kind::new(BOOTSTRAP, "v1beta2", "KubeadmConfig");
@@ -79,7 +85,7 @@ const MACHINE_TEMPLATE: Kind = Kind::new(INFRASTRUCTURE, "v1beta1", "DCSMachineT
 /// Kinds that `describe` and `why` read, and those that `doctor` reads.
 pub const COMMON: [Kind; 8] = [
     CLUSTER,
-    Kind::new(CORE, "v1beta2", "Machine"),
+    MACHINE,
     Kind::new(CORE, "v1beta2", "MachineDeployment"),
     Kind::new(CORE, "v1beta2", "MachineHealthCheck"),
     Kind::new(
@@ -89,15 +95,12 @@ pub const COMMON: [Kind; 8] = [
     ),
     DCS_CLUSTER,
     Kind::new(INFRASTRUCTURE, "v1beta1", "DCSMachine"),
-    Kind::new(INFRASTRUCTURE, "v1beta1", "DCSIpHostnamePool"),
+    POOL,
 ];
 /// Further kinds for `describe` and `why`.
 pub const OWNERS: [Kind; 2] = [Kind::new(CORE, "v1beta2", "MachineSet"), CONFIG];
 /// Further kinds for `doctor`.
-pub const DOCTOR: [Kind; 2] = [
-    MACHINE_TEMPLATE,
-    Kind::new(operations::GROUP, "v1alpha1", "EtcdBackup"),
-];
+pub const DOCTOR: [Kind; 2] = [MACHINE_TEMPLATE, BACKUP];
 
 /// Kinds that add details to `describe` and `why`. No cause depends on them.
 pub const DETAILS: [Kind; 4] = [

@@ -1,11 +1,12 @@
 //! Asks questions, and shows the progress of long work.
 
 use std::{
-    io::{self, Write},
+    env,
+    io::{self, IsTerminal, Write},
     time::Instant,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::new::Question;
 
@@ -43,6 +44,23 @@ pub async fn confirms(cluster: &str) -> Result<bool> {
     let answer = answer.await?.transpose()?;
     println!();
     Ok(answer.is_some_and(|line| line.trim() == cluster))
+}
+
+/// Returns the password in an environment variable, or else asks for it.
+pub fn password(user: &str, place: &str, variable: &str) -> Result<String> {
+    let password = if let Ok(password) = env::var(variable) {
+        password
+    } else {
+        ensure!(
+            io::stdin().is_terminal(),
+            "without a terminal, set {variable} to the password of {user} at the {place}"
+        );
+        rpassword::prompt_password(format!("Password of {user} at the {place}: "))
+            .context("cannot read the password")?
+    };
+    let password = password.trim_end_matches(['\r', '\n']).to_owned();
+    ensure!(!password.is_empty(), "the password of {user} is empty");
+    Ok(password)
 }
 
 /// Shows a question, and reads the answer.

@@ -11,7 +11,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use kubectl_basalt::images::{self, INDEX, Index, Transfer};
+use kubectl_basalt::{
+    access::{
+        push::{Pushed, Pusher, RegistryAuth, Trust},
+        terminal,
+    },
+    images::{self, INDEX, Index, Transfer},
+};
 use tokio::process::Command;
 
 use super::program;
@@ -73,30 +79,65 @@ pub async fn save(images: Vec<Transfer>, archive: &Path, all_platforms: bool) ->
     Ok(())
 }
 
-/// Uploads the images of an archive. skopeo verifies each layer by its digest.
-pub async fn push(archive: &Path, certificates: Option<&Path>) -> Result<()> {
+/// Uploads the images of an archive. The registry verifies each layer by its digest.
+pub async fn push(archive: &Path, certificates: Option<&Path>, user: Option<&str>) -> Result<()> {
     let index = read_index(archive)?;
+    // Only skopeo knows its credential helpers, client certificates and insecure registries.
+    let uses_skopeo = user.is_none()
+        && program::output(Command::new("skopeo").arg("--version"), COPY_TIMEOUT)
+            .await
+            .is_ok();
+    let pusher = (!uses_skopeo)
+        .then(|| pusher(certificates, user))
+        .transpose()?;
     for (number, Transfer { target, .. }) in index.images.iter().enumerate() {
         eprintln!("{} of {}: {target}", number + 1, index.images.len());
         let scratch = tempfile::tempdir()?;
         let name = number.to_string();
         unpack(archive, &name, scratch.path())?;
         let image = scratch.path().join(name);
-        let mut inspect = Command::new("skopeo");
-        inspect
-            .arg("manifest-digest")
-            .arg(image.join("manifest.json"));
-        let digest = program::output(&mut inspect, COPY_TIMEOUT).await?;
-        upload(&image, target, certificates).await?;
-        upload(
-            &image,
-            &images::lasting_name(target, digest.trim())?,
-            certificates,
-        )
-        .await?;
+        if let Some(pusher) = &pusher {
+            let pushed = pusher.push(&image, target).await;
+            if let Pushed::WithoutTag(refusal) = pushed.context("check --user and --cert-dir")? {
+                return Err(refusal.context(format!("the registry has another image as {target}")));
+            }
+        } else {
+            let digest = crypto::pki::sha256(&fs::read(image.join("manifest.json"))?);
+            upload(&image, target, certificates).await?;
+            upload(
+                &image,
+                &images::lasting_name(target, &digest)?,
+                certificates,
+            )
+            .await?;
+        }
     }
     println!("Pushed {} images.", index.images.len());
     Ok(())
+}
+
+fn pusher(certificates: Option<&Path>, user: Option<&str>) -> Result<Pusher> {
+    let mut authorities = Vec::new();
+    for file in certificates
+        .map(fs::read_dir)
+        .transpose()
+        .context("--cert-dir")?
+        .into_iter()
+        .flatten()
+    {
+        let path = file?.path();
+        if path.extension().is_some_and(|ending| ending == "crt") {
+            authorities.push(fs::read_to_string(path)?);
+        }
+    }
+    let auth = match user {
+        Some(user) => RegistryAuth::Basic(
+            user.to_owned(),
+            terminal::password(user, "registry", "BASALT_PUSH_PASSWORD")?,
+        ),
+        None => RegistryAuth::Anonymous,
+    };
+    Pusher::new(Trust::ThisComputer, &authorities.join("\n"), auth)
 }
 
 async fn upload(image: &Path, target: &str, certificates: Option<&Path>) -> Result<()> {
@@ -180,7 +221,7 @@ mod tests {
         let whole = fs::read(&archive).unwrap();
         for content in [&whole[..520], b"kind: Cluster", b""] {
             fs::write(&archive, content).unwrap();
-            let error = push(&archive, None).await.unwrap_err();
+            let error = push(&archive, None, None).await.unwrap_err();
             assert!(error.to_string().contains("is incomplete"), "{error}");
         }
     }

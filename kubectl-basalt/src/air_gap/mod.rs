@@ -47,7 +47,11 @@ pub async fn run(command: &Images) -> Result<()> {
             )
             .await?;
         }
-        Images::Push { archive, cert_dir } => archive::push(archive, cert_dir.as_deref()).await?,
+        Images::Push {
+            archive,
+            cert_dir,
+            user,
+        } => archive::push(archive, cert_dir.as_deref(), user.as_deref()).await?,
     }
     Ok(())
 }

@@ -102,6 +102,10 @@ fn collect(value: &Value, images: &mut BTreeSet<String>) {
                 collect(field, images);
             }
         }
+        // cert-manager starts these pods itself.
+        Value::String(text) if text.starts_with("--acme-http01-solver-image=") => {
+            images.extend(text.split_once('=').map(|(_, image)| image.to_owned()));
+        }
         // A manifest in a ConfigMap, or a static pod in the files of a machine. Other texts have no
         // objects.
         Value::String(text) if text.contains("kind") && text.contains("image") => {
@@ -134,6 +138,13 @@ mod tests {
             json!({"kind": "ClusterResourceSet", "metadata": metadata, "spec": spec}),
             json!({"kind": kind, "metadata": metadata, "data": {"manifest": manifest}}),
         ]
+    }
+
+    #[test]
+    fn finds_the_solver_of_cert_manager() {
+        let mut controller = pod("a");
+        controller["spec"]["containers"][0]["args"] = json!(["--acme-http01-solver-image=b"]);
+        assert_eq!(Vec::from_iter(named_in(&[controller]).unwrap()), ["a", "b"]);
     }
 
     #[test]

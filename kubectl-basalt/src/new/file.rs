@@ -9,15 +9,32 @@ use super::{
     registry::Registry,
     settings::{Network, Settings},
 };
-use crate::class;
+use crate::{class, object::is_empty};
 
-pub(super) fn render(flags: &Flags, settings: &Settings, registry: Option<&Registry>) -> String {
+/// What only some files have.
+#[derive(Default)]
+pub struct Additions {
+    /// The variable `registry`.
+    pub registry: Option<Registry>,
+    /// Whether to keep the control plane VMs on different hosts, if the site can.
+    pub control_plane_ha: bool,
+    /// Whether the cluster has the keys of others.
+    pub is_management_cluster: bool,
+    /// The spec of another cluster's `EtcdBackup`.
+    pub backup: Option<Value>,
+}
+
+pub(super) fn render(flags: &Flags, settings: &Settings, additions: &Additions) -> String {
     let name = &flags.name;
     let network = &settings.network;
     [
         cluster(flags, settings),
-        optional_variables(flags, network),
-        registry.map(registry_variable).unwrap_or_default(),
+        optional_variables(flags, network, additions),
+        additions
+            .registry
+            .as_ref()
+            .map(registry_variable)
+            .unwrap_or_default(),
         pool(
             &format!("{name}-control-plane"),
             &format!("{name}-cp"),
@@ -30,6 +47,11 @@ pub(super) fn render(flags: &Flags, settings: &Settings, registry: Option<&Regis
             &network.workers,
             network,
         ),
+        additions
+            .backup
+            .as_ref()
+            .map(|spec| backup(name, spec))
+            .unwrap_or_default(),
     ]
     .concat()
 }
@@ -109,8 +131,15 @@ spec:
     )
 }
 
-fn optional_variables(flags: &Flags, network: &Network) -> String {
+fn optional_variables(flags: &Flags, network: &Network, additions: &Additions) -> String {
     let mut text = String::new();
+    if additions.control_plane_ha {
+        text += "    - name: controlPlaneHA # One host runs one of these VMs.\n      value: true\n";
+    }
+    if additions.is_management_cluster {
+        text += "    - name: podSecurity # Privileged pods could read the keys of all clusters.\n";
+        text += "      value: baseline\n";
+    }
     for (variable, value) in [
         ("identity", &flags.identity),
         ("credentialsSecret", &flags.credentials_secret),
@@ -142,6 +171,26 @@ fn registry_variable(registry: &Registry) -> String {
     format!(
         "    - name: registry\n      value:\n{}",
         indented(&fields, 8)
+    )
+}
+
+fn backup(cluster: &str, spec: &Value) -> String {
+    let name = scalar(cluster);
+    let fields: String = ["keySecretName", "folder", "s3", "interval", "keep"]
+        .into_iter()
+        .filter(|field| !is_empty(&spec[field]))
+        .map(|field| format!("  {field}: {}\n", spec[field]))
+        .collect();
+    format!(
+        "\
+---
+apiVersion: operations.cluster.x-k8s.io/v1alpha1
+kind: EtcdBackup
+metadata:
+  name: {name}
+spec:
+  clusterName: {name}
+{fields}"
     )
 }
 

@@ -7,7 +7,7 @@ use ipnet::Ipv4Net;
 const NAME_LIMIT: usize = 49;
 
 /// The answers that are given in advance.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub struct Flags {
     /// Name of the cluster
     #[arg(value_parser = name)]
@@ -39,9 +39,9 @@ pub struct Flags {
     /// One datastore, in place of a datastore cluster
     #[arg(long, value_name = "NAME", conflicts_with = "datastore_cluster")]
     pub datastore: Option<String>,
-    /// How the space of disks is allocated
-    #[arg(long, default_value = "Thin", value_parser = ["Thin", "Thick", "LazyZeroed"])]
-    pub provisioning: String,
+    /// How the space of disks is allocated [default: Thin]
+    #[arg(long, value_parser = ["Thin", "Thick", "LazyZeroed"])]
+    pub provisioning: Option<String>,
     /// Gateway of the nodes with the prefix length of its subnet, such as 10.0.1.1/24
     #[arg(long, value_name = "ADDRESS/LENGTH")]
     pub gateway: Option<String>,

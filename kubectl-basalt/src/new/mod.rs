@@ -3,33 +3,31 @@
 mod file;
 mod flags;
 mod interview;
+mod model;
 mod registry;
 mod settings;
 
 use anyhow::Result;
 
 pub use self::{
-    file::{indented, scalar},
+    file::{Additions, indented, scalar},
     flags::Flags,
     interview::{Ask, Interview, Question},
+    model::Model,
     registry::Registry,
 };
 use crate::inventory::Inventory;
 
 /// Returns the text of the file. Without `ask`, it fails with the list of all missing flags.
-pub fn file(flags: &Flags, inventory: &Inventory, ask: Option<Ask<'_>>) -> Result<String> {
+pub fn file(
+    flags: &Flags,
+    inventory: &Inventory,
+    mut additions: Additions,
+    ask: Option<Ask<'_>>,
+) -> Result<String> {
     let mut interview = Interview::new(ask);
-    let has_registry = [
-        &flags.registry,
-        &flags.registry_ca,
-        &flags.registry_login_secret,
-    ]
-    .into_iter()
-    .any(Option::is_some);
-    let registry = has_registry
-        .then(|| Registry::collect(&mut interview, flags))
-        .transpose()?;
-    continue_with(&mut interview, flags, inventory, registry.as_ref())
+    additions.registry = Registry::of_flags(&mut interview, flags, additions.registry)?;
+    continue_with(&mut interview, flags, inventory, additions)
 }
 
 /// Like [`file`], after other questions.
@@ -37,8 +35,9 @@ pub fn continue_with(
     interview: &mut Interview<'_>,
     flags: &Flags,
     inventory: &Inventory,
-    registry: Option<&Registry>,
+    mut additions: Additions,
 ) -> Result<String> {
     let settings = settings::Settings::collect(flags, inventory, interview)?;
-    Ok(file::render(flags, &settings, registry))
+    additions.control_plane_ha &= flags.control_plane == 3 && settings.has_drs(inventory);
+    Ok(file::render(flags, &settings, &additions))
 }

@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use crypto::pki;
+use serde::Deserialize;
 
 use super::{
     flags::Flags,
@@ -12,6 +13,8 @@ use super::{
 use crate::images::ImageRegistry;
 
 /// The variable `registry` of the class.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Registry {
     pub(super) name: String,
     /// In PEM, or empty.
@@ -21,6 +24,37 @@ pub struct Registry {
 }
 
 impl Registry {
+    /// Returns the registry of the flags. Without a name, they change that of another cluster.
+    pub(super) fn of_flags(
+        interview: &mut Interview<'_>,
+        flags: &Flags,
+        inherited: Option<Self>,
+    ) -> Result<Option<Self>> {
+        if let (None, Some(inherited)) = (&flags.registry, inherited) {
+            return Ok(Some(Self {
+                name: inherited.name,
+                ca: flags
+                    .registry_ca
+                    .as_deref()
+                    .map_or(Ok(inherited.ca), certificates)?,
+                login_secret: flags
+                    .registry_login_secret
+                    .clone()
+                    .or(inherited.login_secret),
+            }));
+        }
+        let given = [
+            &flags.registry,
+            &flags.registry_ca,
+            &flags.registry_login_secret,
+        ];
+        given
+            .into_iter()
+            .any(Option::is_some)
+            .then(|| Self::collect(interview, flags))
+            .transpose()
+    }
+
     /// Asks for what the flags lack.
     pub fn collect(interview: &mut Interview<'_>, flags: &Flags) -> Result<Self> {
         let name = interview.answer(

@@ -78,6 +78,23 @@ impl Settings {
             network,
         })
     }
+
+    /// Returns whether the site can keep three control plane VMs on different hosts. Without a
+    /// compute cluster, the VM template can select any.
+    pub fn has_drs(&self, inventory: &Inventory) -> bool {
+        let with_drs = inventory
+            .drs_compute_clusters
+            .as_deref()
+            .unwrap_or_default();
+        match self
+            .placement
+            .iter()
+            .find(|(field, _)| *field == "computeCluster")
+        {
+            Some((_, name)) => with_drs.contains(name),
+            None => inventory.compute_clusters.as_deref() == Some(with_drs),
+        }
+    }
 }
 
 fn placement(
@@ -134,7 +151,10 @@ fn placement(
         ("portGroup", port_group),
         ("datastoreCluster", datastore_cluster),
         ("datastore", datastore),
-        ("provisioning", flags.provisioning.clone()),
+        (
+            "provisioning",
+            flags.provisioning.as_deref().unwrap_or("Thin").to_owned(),
+        ),
     ];
     fields.retain(|(_, value)| !value.is_empty());
     Ok(fields)

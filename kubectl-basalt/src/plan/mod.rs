@@ -115,7 +115,7 @@ pub fn new(facts: &Facts) -> Result<Plan> {
                 rollouts.extend(groups);
             }
             "DCSIpHostnamePool" => pools::describe_change(&mut plan, before.as_ref(), after),
-            "ClusterResourceSet" | "Namespace" => {}
+            "ClusterResourceSet" | "EtcdBackup" | "Namespace" => {}
             _ => plan.unknown.push(format!(
                 "{object}: the effect of this kind on machines is not predicted"
             )),

@@ -4,7 +4,8 @@ use clap::Parser;
 use kubectl_basalt::{
     inventory::{Inventory, Limits},
     manifest,
-    new::{self, Flags, Question},
+    new::{self, Additions, Ask, Flags, Model, Question},
+    object::Objects,
 };
 use serde_json::json;
 
@@ -25,16 +26,17 @@ fn flags(text: &str) -> Flags {
     Command::parse_from(["new", "demo"].into_iter().chain(text.split_whitespace())).flags
 }
 
+fn file(flags: &Flags, inventory: &Inventory, ask: Option<Ask<'_>>) -> anyhow::Result<String> {
+    new::file(flags, inventory, Additions::default(), ask)
+}
+
 fn inventory() -> Inventory {
     serde_json::from_str(INVENTORY).unwrap()
 }
 
 #[test]
 fn the_basic_example_is_short_and_in_the_readme() {
-    assert_eq!(
-        new::file(&flags(NETWORK), &inventory(), None).unwrap(),
-        BASIC
-    );
+    assert_eq!(file(&flags(NETWORK), &inventory(), None).unwrap(), BASIC);
     let cluster = BASIC.split("---").next().unwrap();
     let lines: Vec<_> = cluster
         .lines()
@@ -51,7 +53,7 @@ fn names_all_missing_flags_at_once() {
         folders: Some(vec!["a".into(), "b".into()]),
         ..Inventory::default()
     };
-    insta::assert_snapshot!(new::file(&flags(""), &site, None).unwrap_err());
+    insta::assert_snapshot!(file(&flags(""), &site, None).unwrap_err());
 }
 
 #[test]
@@ -64,10 +66,7 @@ fn asks_again_after_a_wrong_answer() {
         problems.extend(problem.map(str::to_owned));
         Ok(answers.next().unwrap().to_owned())
     };
-    assert_eq!(
-        new::file(&flags(NETWORK), &site, Some(&mut ask)).unwrap(),
-        BASIC
-    );
+    assert_eq!(file(&flags(NETWORK), &site, Some(&mut ask)).unwrap(), BASIC);
     assert_eq!(
         problems,
         ["kubernets is not available; did you mean kubernetes?"]
@@ -92,7 +91,7 @@ fn refuses_addresses_that_cannot_work() {
         ("1.1/24", "1.1/8", "--pod-range"),
         ("vrid 10", "vrid 256", "1 to 255"),
     ] {
-        let error = new::file(&flags(&NETWORK.replace(from, to)), &inventory(), None).unwrap_err();
+        let error = file(&flags(&NETWORK.replace(from, to)), &inventory(), None).unwrap_err();
         assert!(error.to_string().contains(problem), "{to}: {error}");
     }
 }
@@ -113,8 +112,7 @@ fn names_of_the_site_remain_text() {
             folders: Some(vec![name.into()]),
             ..inventory()
         };
-        let objects =
-            manifest::documents(&new::file(&flags(NETWORK), &site, None).unwrap()).unwrap();
+        let objects = manifest::documents(&file(&flags(NETWORK), &site, None).unwrap()).unwrap();
         assert_eq!(
             objects[0]["spec"]["topology"]["variables"][2]["value"]["folder"],
             name
@@ -126,7 +124,7 @@ fn names_of_the_site_remain_text() {
 fn a_team_chooses_within_its_limits() {
     let limits: Limits =
         serde_json::from_value(json!({"datastores": ["ds-2"], "folders": []})).unwrap();
-    let file = new::file(
+    let file = file(
         &flags(&format!("{NETWORK} --identity blue")),
         &limits.allowed().or(inventory()),
         None,
@@ -134,5 +132,54 @@ fn a_team_chooses_within_its_limits() {
     .unwrap();
     for line in ["datastore: ds-2\n", "folder: kubernetes\n", "value: blue\n"] {
         assert!(file.contains(line), "{file}");
+    }
+}
+
+#[test]
+fn a_second_cluster_needs_only_addresses() {
+    let site = || Inventory {
+        compute_clusters: Some(vec!["c".to_owned()]),
+        drs_compute_clusters: Some(vec!["c".to_owned()]),
+        ..inventory()
+    };
+    let additions = Additions {
+        control_plane_ha: true,
+        backup: Some(json!({"keySecretName": "key", "folder": "clusters"})),
+        ..Additions::default()
+    };
+    let further = "--registry r.example/k --registry-login-secret pull --time-servers ntp \
+        --datastore ds-2 --provisioning Thick";
+    let first = new::file(
+        &flags(&format!("{NETWORK} {further}")),
+        &site(),
+        additions,
+        None,
+    )
+    .unwrap();
+    assert!(first.contains("controlPlaneHA") && first.contains("EtcdBackup"));
+    let stored = first.replace("    variables:\n", crate::plan::DEFAULTS);
+    let documents = manifest::objects(&stored.replace("\"24\"", "255.255.255.0")).unwrap();
+    let objects = Objects::new(
+        documents
+            .into_iter()
+            .map(|document| document.object)
+            .collect(),
+    );
+    let model = Model::new(objects.of_kind("Cluster").next().unwrap(), &objects);
+    assert_eq!(model.secrets(), ["dcs-credentials", "pull", "key"]);
+
+    let addresses = "--endpoint 10.0.1.10 --control-plane-addresses 10.0.1.11-14 \
+        --worker-addresses 10.0.1.21-24";
+    let second = |further: &str, site: Inventory| {
+        let flags = model.complete(flags(&format!("{addresses} {further}")));
+        new::file(&flags, &site, model.additions(), None).unwrap()
+    };
+    assert_eq!(second("", site()), first.replace("vrid: 10", "vrid: 11"));
+    let other = second(
+        "--datastore-cluster dsc-kubernetes --registry other.example",
+        inventory(),
+    );
+    for inherited in ["ds-2", "loginSecret", "controlPlaneHA"] {
+        assert!(!other.contains(inherited), "{other}");
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::new::BASIC;
 
 /// What core adds to the example.
-const DEFAULTS: &str = "    variables:
+pub const DEFAULTS: &str = "    variables:
     - {name: controlPlaneMaxSurge, value: 1}
     - {name: credentialsSecret, value: dcs-credentials}
     - {name: disks, value: {systemGB: 0, containerdGB: 100, kubeletGB: 100, etcdGB: 10}}

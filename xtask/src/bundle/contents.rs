@@ -13,7 +13,7 @@ use xtask::{
     command, paths,
     providers::{BACKUP, DEFAULT_REGISTRY, INSTALLER, PLUGIN, PROVIDERS, Provider, RELEASED},
     repository::CLASS_FILE,
-    toolchain::version_of,
+    toolchain::{etcd, version_of},
 };
 
 use super::{images::Image, parts::NodeImage, upstream::Upstream};
@@ -125,6 +125,10 @@ impl Contents {
             "--recursive",
             "--parents",
             "LICENSE",
+            "deploy/autoscaler",
+            "deploy/gitops",
+            "deploy/monitoring",
+            "deploy/teams",
             "docs",
             "examples",
         ]);
@@ -202,10 +206,28 @@ impl Contents {
                 .with_context(|| format!("no manifest names {name}"))?
                 .extract(path, &self.root.join("bin").join(program))?;
         }
+        self.add_etcd_releases(images)?;
         for image in images {
             let hashes = cyclonedx::hashes(&sha256(&image.directory.join("manifest.json"))?);
             self.components
                 .push(json!({"type": "container", "name": image.name, "hashes": hashes}));
+        }
+        Ok(())
+    }
+
+    /// A rescue runs the add-on for backups, with the programs of its image.
+    fn add_etcd_releases(&self, images: &[Image]) -> Result<()> {
+        let image = images
+            .iter()
+            .find(|image| image.short_name() == BACKUP.images[0].0);
+        let image = image.context("no manifest names the add-on for backups")?;
+        for release in etcd::ALL {
+            let directory = format!("etcd/{}", etcd::minor(release)?);
+            fs::create_dir_all(self.root.join(&directory))?;
+            for (name, _) in etcd::PROGRAMS {
+                let path = format!("{directory}/{name}");
+                image.extract(&path, &self.root.join(&path))?;
+            }
         }
         Ok(())
     }

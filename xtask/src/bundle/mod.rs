@@ -3,11 +3,12 @@
 //! ```text
 //! basalt-install, bundle.json   the installer, and the versions that it installs
 //! bin/                          the user's programs, and those of the temporary cluster
+//! etcd/                         the releases of etcd with which a rescue reads snapshots
 //! images/                       an unpacked archive of `kubectl basalt images save`
 //! node-image/                   an OVF package
 //! repository/, cert-manager/    packages for clusterctl
 //! materials/, SHA256SUMS        bills of materials, and checksums
-//! basalt-v1.yaml, docs/, examples/
+//! basalt-v1.yaml, deploy/, docs/, examples/
 //! ```
 
 mod contents;

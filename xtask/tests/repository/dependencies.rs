@@ -59,10 +59,14 @@ fn no_crate_of_the_product_depends_on_a_provider() {
             let is_provider = RELEASED
                 .iter()
                 .any(|provider| is_in(&dependency["path"], provider.directory));
+            // A rescue reads the store while no add-on runs.
+            let is_permitted =
+                package["name"] == "basalt-install" && dependency["name"] == "backup";
             assert!(
-                !is_provider,
+                is_permitted || !is_provider,
                 "{} depends on {}",
-                package["name"], dependency["name"]
+                package["name"],
+                dependency["name"]
             );
         }
     }

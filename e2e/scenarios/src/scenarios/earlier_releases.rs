@@ -162,11 +162,11 @@ async fn keep_operations(
 ) -> Result<()> {
     let shape = &user.shape.clone();
     let name = &shape.name;
-    user.binaries = release.binaries();
     steps::create(environment, shape, user.progress).await?;
+    user.follow(environment, "keygen").await?;
+    user.binaries = release.binaries();
     user.install(environment).await?;
     write(environment, shape, "before").await?;
-    user.follow(environment, "age-keygen").await?;
     user.follow(environment, "folder: ").await?;
     let snapshot = newest_snapshot(environment, user).await?;
     write(environment, shape, "after").await?;

@@ -11,6 +11,8 @@
   skip: The commands need real nodes. The scenarios of the installer run them.
 - page: docs/installer.md
   skip: The commands need real nodes. The scenarios of the installer run them.
+- page: docs/rescue.md
+  skip: The commands need real nodes. The scenarios of the installer run them.
 - page: docs/install.md
   skip: >-
     The scenario "a cluster manages itself with released images" installs a release with clusterctl. The other commands

@@ -635,6 +635,17 @@ pub const SCENARIOS: &[Scenario] = &[
         function: |context| Box::pin(installer::kills::run(context.environment, context.progress)),
     },
     Scenario {
+        name: "installer: the cluster is rescued, and another one loses no machine",
+        clusters: &[],
+        variants: &[installer::VARIANT],
+        function: |context| {
+            Box::pin(installer::rescue::run(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
         name: "neighbours: Prometheus evaluates the alerts and the dashboard",
         clusters: &[Cluster {
             index: 89,
@@ -927,6 +938,18 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant::memory(When::InTurn).needing(&[Need::Backup])],
         function: one_cluster!(recovery::rehearse),
+    },
+    Scenario {
+        name: "a protected cluster is imported, and its file still rules",
+        clusters: &[Cluster {
+            index: 95,
+            control_plane: 1,
+            workers: 1,
+            namespace: "imported",
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::memory(When::InTurn).needing(&[Need::Backup])],
+        function: one_cluster!(recovery::import::run),
     },
     Scenario {
         name: "a rotation is moved and aborted, and upstream's providers take over",

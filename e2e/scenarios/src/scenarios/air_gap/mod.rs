@@ -49,7 +49,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     )
     .await?;
     follow_outside(environment, &mut user, "--archive images.tar").await?;
-    user.follow(environment, "skopeo login").await?;
+    user.follow(environment, "images push").await?;
     let installed = user.follow(environment, "init list-images").await?;
     ensure!(
         installed.contains("cluster-api-controller") && installed.contains("@sha256:"),

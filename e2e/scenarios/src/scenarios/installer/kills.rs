@@ -14,7 +14,7 @@ use super::{
 };
 
 const INIT: &str = "basalt-bundle/basalt-install init prod --control-plane 1 --workers 1";
-const UP: &str = "basalt-bundle/basalt-install up prod";
+pub const UP: &str = "basalt-bundle/basalt-install up prod";
 const DOWN: &str = "basalt-bundle/basalt-install down prod";
 /// Lines of clusterctl when the target lacks objects, and when the source does.
 const HALF_COPIED: &str = "Creating Machine=";
@@ -114,7 +114,7 @@ async fn removes(workstation: &Workstation<'_>) -> Result<()> {
 }
 
 /// Kills a command when it, or clusterctl, has printed a pattern. Returns its output.
-async fn kill_at(workstation: &Workstation<'_>, command: &str, moment: &str) -> Result<String> {
+pub async fn kill_at(workstation: &Workstation<'_>, command: &str, moment: &str) -> Result<String> {
     let mut terminal = workstation.start(command)?;
     terminal.wait_for(moment).await?;
     stop(workstation, terminal, "-KILL").await

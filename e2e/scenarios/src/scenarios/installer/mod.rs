@@ -5,6 +5,7 @@ mod bundle;
 pub mod first_cluster;
 pub mod kills;
 mod planted;
+pub mod rescue;
 mod terminal;
 mod workstation;
 

@@ -14,7 +14,8 @@ use tokio::{
     process::{Child, Command},
 };
 
-const TIMEOUT: Duration = Duration::from_secs(1200);
+/// A rescue may take twice as long as an installation.
+const TIMEOUT: Duration = Duration::from_secs(2400);
 /// Short enough to kill a move halfway.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// A prompt for a password appears just before the terminal stops showing the input.

@@ -64,6 +64,8 @@ impl<'a> Workstation<'a> {
         chown(&home, Some(USER), Some(USER))?;
         let share = environment.dir.join("share");
         fs::create_dir_all(&share)?;
+        // An earlier scenario has used the same name for its cluster.
+        paths::remove_directory(&share.join("backups"))?;
         chown(&share, Some(65532), Some(USER))?;
         fs::set_permissions(&share, Permissions::from_mode(0o775))?;
         fs::write(dir.join("login.sh"), include_str!("login.sh"))?;
@@ -233,7 +235,7 @@ pub async fn ensure_no_processes() -> Result<()> {
     .await
 }
 
-/// Lists VMs, volumes, rules and boot media. The imported VM template and its disk are left out.
+/// Lists VMs, volumes, rules and boot media. What `down` keeps is left out.
 async fn site_objects(environment: &Environment) -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     let mut template = None;
@@ -261,6 +263,7 @@ async fn site_objects(environment: &Environment) -> Result<BTreeSet<String>> {
     for file in fs::read_dir(environment.dir.join("share"))? {
         found.insert(file?.file_name().display().to_string());
     }
-    found.retain(|name| !name.starts_with(NODE_IMAGE));
+    let kept = [NODE_IMAGE, "backups", "rescue-"];
+    found.retain(|name| !kept.iter().any(|prefix| name.starts_with(prefix)));
     Ok(found)
 }

@@ -52,7 +52,7 @@ pub async fn measure(
     .await?;
 
     user.install(environment).await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "folder: ").await?;
     newest_snapshot(environment, &user).await?;
     let log = fs::read_to_string(environment.logs().join(format!("{}.log", BACKUP.name)))?;

@@ -3,6 +3,7 @@
 pub mod bench;
 mod control_plane;
 pub(super) mod data;
+pub mod import;
 mod obstacles;
 mod rehearsal;
 
@@ -53,7 +54,7 @@ pub async fn repair_and_restore(
 ) -> Result<()> {
     let mut user = User::new(environment, shape, progress)?;
     user.install(environment).await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "folder: ").await?;
     write(environment, shape, "before").await?;
     user.follow(environment, "basalt backups").await?;
@@ -118,7 +119,7 @@ pub async fn with_crashes(
         .crash_points
         .arm_effects(effects.chain(RESTORE_EFFECTS))?;
     write(environment, shape, "before").await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "s3:").await?;
     let snapshot = newest_snapshot(environment, &user).await?;
 
@@ -199,7 +200,7 @@ pub async fn take_over(
     let mut user = User::new(environment, shape, progress)?;
     let _minio = start_minio(environment, &mut user)?;
     user.install(environment).await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "s3:").await?;
     steps::media_deleted(environment, shape).await?;
     // Meanwhile, the objects are stored.
@@ -235,7 +236,7 @@ pub async fn on_node_image(
     user.timeout = qemu::TIMEOUT;
     user.install(environment).await?;
     write(environment, shape, "before").await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "folder: ").await?;
     newest_snapshot(environment, &user).await?;
     write(environment, shape, "after").await?;
@@ -313,7 +314,7 @@ pub async fn in_pod(
     let _minio = start_minio(environment, &mut user)?;
     user.add_provider(environment).await?;
     write(environment, shape, "before").await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "s3:").await?;
     newest_snapshot(environment, &user).await?;
     write(environment, shape, "after").await?;

@@ -36,7 +36,7 @@ pub async fn with_obstacles(
         .push(("folder: clusters", "folder: small".to_owned()));
     write(environment, shape, "before").await?;
     guard_pods(environment, shape, "create").await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "folder: ").await?;
     let snapshot = newest_snapshot(environment, &user).await?;
     guard_pods(environment, shape, "delete").await?;

@@ -27,7 +27,7 @@ pub async fn rehearse(
     user.values
         .push((store, "--folder ../store/clusters".to_owned()));
     user.install(environment).await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "folder: ").await?;
     user.run(
         environment,

@@ -21,7 +21,7 @@ pub async fn begin_service<'a>(
     let mut user = User::new(environment, shape, progress)?;
     user.timeout = TIMEOUT;
     user.install(environment).await?;
-    user.follow(environment, "age-keygen").await?;
+    user.follow(environment, "keygen").await?;
     user.follow(environment, "folder: ").await?;
     let kubeconfig = steps::kubeconfig(environment, shape).await?;
     fs::copy(&kubeconfig, user.dir.join("first.kubeconfig"))?;

@@ -1,0 +1,121 @@
+//! The last stages of `up` and `rescue`: what a cluster that manages itself needs for years.
+
+use anyhow::Result;
+use k8s_openapi::api::core::v1::Pod;
+use kube::{
+    Api, ResourceExt,
+    api::{EvictParams, ListParams},
+};
+
+use crate::{
+    adapter::Adapter,
+    backups, kubeconfig,
+    kubernetes::Kubernetes,
+    logins::Logins,
+    protection, providers,
+    session::Session,
+    store::Store,
+    waiting::{self, Goal},
+};
+
+/// Applies the settings, and ends with a verified snapshot. It replaces no machine.
+pub async fn finish(session: &mut Session<'_>, logins: &Logins, store: &Store<'_>) -> Result<()> {
+    let installation = session.installation;
+    let screen = &installation.screen;
+    let own = kubeconfig::connect(store).await?;
+    session.state.management_id = Some(own.management_id().await?);
+    session.adopt()?;
+    let applied = async {
+        kubeconfig::save(&own).await?;
+        apply_logins(&own, logins).await?;
+        providers::install(&own).await?;
+        waiting::retry(screen, async || protection::add(&own).await).await?;
+        waiting::retry(screen, async || announce_login(&own).await).await?;
+        backups::configure(&own, store).await?;
+        spread_dns(&own).await
+    };
+    screen.stage("Applying the settings", applied).await?;
+    wait(&own).await?;
+    screen
+        .stage("Taking a snapshot", backups::take_snapshot(&own, store))
+        .await
+}
+
+pub async fn wait(own: &Kubernetes<'_>) -> Result<()> {
+    let screen = &own.installation.screen;
+    let done = async {
+        // Until then, the conditions can be those from before an outage.
+        waiting::retry(screen, async || providers::ensure_running(own).await).await?;
+        waiting::until(own, Goal::Done).await
+    };
+    screen
+        .stage("Waiting until the cluster manages itself", done)
+        .await
+}
+
+/// Writes the Secrets for the site and the registry.
+pub async fn apply_logins(management: &Kubernetes<'_>, logins: &Logins) -> Result<()> {
+    let installation = management.installation;
+    let cluster = &installation.cluster;
+    let screen = &installation.screen;
+    match cluster.identity() {
+        Some(name) => screen.detail(&format!("the Secret of the identity {name} is not changed")),
+        None => {
+            management
+                .apply_secret(Adapter::new(installation, &logins.site).secret)
+                .await?;
+        }
+    }
+    let Some((login, name)) = logins.pull.as_ref().zip(cluster.registry_login_secret()) else {
+        return Ok(());
+    };
+    let secret = login.registry_secret(name);
+    let earlier = management.secrets().get_opt(name).await?;
+    if earlier.is_some_and(|earlier| earlier.data != secret.data) {
+        screen.detail(&format!(
+            "warning: only new machines get the new login of the registry. Start a rollout of each \
+             cluster\nthat uses Secret {name}, as \"Replace machines\" in clusters.md describes."
+        ));
+    }
+    management.apply_secret(secret).await
+}
+
+/// The provider does not watch Secrets, but reads that of a changed `DCSCluster` at once.
+async fn announce_login(own: &Kubernetes<'_>) -> Result<()> {
+    let name = own.installation.cluster.credentials_secret();
+    let Some(secret) = own.secrets().get_metadata_opt(name).await? else {
+        return Ok(());
+    };
+    let version = secret.resource_version().unwrap_or_default();
+    let annotation = format!("infrastructure.cluster.x-k8s.io/login-version={version}");
+    own.kubectl(
+        &[
+            "annotate",
+            "dcsclusters",
+            "--all",
+            "--overwrite",
+            &annotation,
+        ],
+        None,
+    )
+    .await
+}
+
+/// All pods of `CoreDNS` start on the first ready node, and the providers may need them for the site.
+async fn spread_dns(own: &Kubernetes<'_>) -> Result<()> {
+    let api = Api::<Pod>::namespaced(own.client.clone(), "kube-system");
+    let pods = api
+        .list(&ListParams::default().labels("k8s-app=kube-dns"))
+        .await?
+        .items;
+    let node = |pod: &Pod| pod.spec.as_ref()?.node_name.clone();
+    if let [first, second] = pods.as_slice()
+        && node(first) == node(second)
+        && let Err(error) = api.evict(&second.name_any(), &EvictParams::default()).await
+    {
+        own.installation
+            .screen
+            .detail(&format!("warning: CoreDNS runs on one node: {error}"));
+    }
+    Ok(())
+}
