@@ -184,13 +184,13 @@ fn build(
 }
 
 /// Returns the flags of rustc. The linker compiles the file, and must then search the C library
-/// again.
+/// again. At that position, `-lc` would select the shared one.
 fn static_linking() -> [String; 3] {
     let file = paths::workspace().join("xtask/src/release/name-service.c");
     [
         "-Ctarget-feature=+crt-static".to_owned(),
         format!("-Clink-arg={}", file.display()),
-        "-Clink-args=-fPIE -lc".to_owned(),
+        "-Clink-args=-fPIE -l:libc.a".to_owned(),
     ]
 }
 
