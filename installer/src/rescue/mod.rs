@@ -23,7 +23,7 @@ use crate::{
     kubeconfig,
     kubernetes::Kubernetes,
     logins::{Login, Logins},
-    production, report,
+    production, providers, report,
     session::Session,
     share,
     state::{Phase, Rescue, Step},
@@ -181,8 +181,13 @@ impl Run<'_> {
     async fn start(&self, facts: &Facts, urns: &[String]) -> Result<()> {
         vms::change(&self.adapter, Action::Start, urns).await?;
         if !facts.lacks_majority(&[Status::Running, Status::Stopped]) {
-            let connect = async || kubeconfig::connect(&self.store).await;
-            waiting::retry(&self.installation.screen, connect).await?;
+            // The virtual address still moves after the first answer, which breaks connections.
+            let settled = async || {
+                let own = kubeconfig::connect(&self.store).await?;
+                own.objects().await?;
+                providers::ensure_running(&own).await
+            };
+            waiting::retry(&self.installation.screen, settled).await?;
         }
         Ok(())
     }
