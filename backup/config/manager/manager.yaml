@@ -21,7 +21,7 @@ spec:
       enableServiceLinks: false
       containers:
       - name: manager
-        image: registry.invalid/basalt-backup:v0.2.2
+        image: registry.invalid/basalt-backup:v0.3.0
         args:
         - --leader-elect
         env:
