@@ -627,6 +627,12 @@ DCSMachine:
       cure: >-
         Allow connections from the management cluster to port 8443 of the hosts. If they refuse the upload, set
         mediaShare in the credentials Secret.
+    MediaShareUnreachable:
+      waits: user
+      cause: The server of the share for boot media does not respond.
+      cure: >-
+        Bring back the server that mediaShare in the credentials Secret names, or its route from the nodes of the DCS
+        provider. Do not delete the provider's pods meanwhile, because new ones cannot start without the share.
     DatastoreNotUploadable:
       waits: user
       cause: The datastore does not accept files, so the boot medium cannot be uploaded.

@@ -49,6 +49,8 @@ impl std::error::Error for MachineError {}
 
 /// Type of [`MachineError::resource`]: the host that receives uploads.
 pub const UPLOAD_HOST: &str = "upload host";
+/// Type of [`MachineError::resource`]: the directory of a share whose server does not respond.
+pub const MEDIA_SHARE: &str = "media share";
 /// Type of [`MachineError::resource`]: the name of a VM that does not belong to the caller.
 pub const FOREIGN_MACHINE: &str = "foreign machine";
 /// Type of [`MachineError::resource`]: the name of a volume that belongs to another resource.

@@ -9,8 +9,13 @@ use std::{
     time::Duration,
 };
 
-use dcs_proto::{MachineError, error::Reason, v1::MediaShare};
+use dcs_proto::{
+    MachineError,
+    error::{MEDIA_SHARE, Reason},
+    v1::MediaShare,
+};
 use rustix::fs::Access;
+use tokio::sync::Semaphore;
 
 use crate::{
     fault,
@@ -38,8 +43,7 @@ pub(super) fn path(share: &MediaShare, name: &str) -> String {
 
 /// Checks that the adapter can write to the share.
 pub(crate) async fn check(session: &Session) -> Result<(), MachineError> {
-    let directory = session.media_directory.clone();
-    run(move || check_directory(&directory)).await
+    run(session, check_directory).await
 }
 
 fn check_directory(directory: &Path) -> Result<(), MachineError> {
@@ -56,11 +60,10 @@ pub(super) async fn put(
     image: Vec<u8>,
 ) -> Result<String, MachineError> {
     let name = &medium.object().name;
-    let directory = session.media_directory.clone();
     let file = session.media_directory.join(name);
     let mode = session.protection.media_mode;
-    let written = run(move || {
-        check_directory(&directory)?;
+    let written = run(session, move |directory| {
+        check_directory(directory)?;
         if fs::metadata(&file).is_ok_and(|found| found.len() == image.len() as u64) {
             return Ok(());
         }
@@ -94,7 +97,7 @@ pub(super) async fn delete(
     medium: &Permit<'_, Medium>,
 ) -> Result<(), MachineError> {
     let file = session.media_directory.join(&medium.object().name);
-    let deleted = run(move || {
+    let deleted = run(session, move |_| {
         // Without a share, the directory can be a read-only volume, which also refuses to delete
         // missing files.
         let exists = |file: &PathBuf| !matches!(file.try_exists(), Ok(false));
@@ -113,10 +116,9 @@ pub(super) async fn delete(
 
 /// Returns the names of the files on the share.
 pub(crate) async fn list(session: &Session) -> Result<Vec<String>, MachineError> {
-    let directory = session.media_directory.clone();
-    run(move || {
-        check_directory(&directory)?;
-        let entries = fs::read_dir(&directory).map_err(|error| failure(&directory, &error))?;
+    run(session, |directory| {
+        check_directory(directory)?;
+        let entries = fs::read_dir(directory).map_err(|error| failure(directory, &error))?;
         Ok(entries
             .flatten()
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
@@ -129,16 +131,42 @@ fn partial_of(file: &Path) -> PathBuf {
     file.with_extension("part")
 }
 
+/// Runs work in the directory of the share.
 async fn run<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
+    session: &Session,
+    work: impl FnOnce(&Path) -> Result<T, MachineError> + Send + 'static,
 ) -> Result<T, MachineError> {
-    match tokio::time::timeout(LIMIT, tokio::task::spawn_blocking(work)).await {
-        Ok(done) => done.map_err(|error| MachineError::new(Reason::Busy, error.to_string()))?,
-        Err(_) => Err(MachineError::new(
-            Reason::Busy,
-            "the server of the media share does not respond",
-        )),
-    }
+    static THREADS: Semaphore = Semaphore::const_new(8);
+    run_within(&THREADS, LIMIT, &session.media_directory, work).await
+}
+
+/// A thread that waits for the server cannot be ended, and keeps its permit. Without a limit,
+/// retries would take all threads, which also resolve the names of sites.
+async fn run_within<T: Send + 'static>(
+    threads: &'static Semaphore,
+    limit: Duration,
+    directory: &Path,
+    work: impl FnOnce(&Path) -> Result<T, MachineError> + Send + 'static,
+) -> Result<T, MachineError> {
+    let finished = async {
+        let permit = threads.acquire().await;
+        let directory = directory.to_owned();
+        let thread = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work(&directory)
+        });
+        let ended = thread.await;
+        ended.map_err(|error| MachineError::new(Reason::Busy, error.to_string()))?
+    };
+    tokio::time::timeout(limit, finished)
+        .await
+        .unwrap_or_else(|_| {
+            let error = MachineError::new(
+                Reason::Busy,
+                "the server of the media share does not respond",
+            );
+            Err(error.about(MEDIA_SHARE, directory.display().to_string()))
+        })
 }
 
 fn failure(path: &Path, error: &io::Error) -> MachineError {
@@ -156,4 +184,32 @@ fn failure(path: &Path, error: &io::Error) -> MachineError {
         path.display()
     );
     MachineError::new(reason, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_hanging_share_is_named_and_takes_no_further_threads() {
+        static THREADS: Semaphore = Semaphore::const_new(1);
+        let directory = Path::new("/media");
+        let short = Duration::from_millis(20);
+        let (server, response) = mpsc::channel::<()>();
+        let hang = move |_: &Path| {
+            let _ = response.recv();
+            Ok(())
+        };
+        let first = run_within(&THREADS, short, directory, hang).await;
+        let second = run_within(&THREADS, short, directory, |_| Ok(())).await;
+        for result in [first, second] {
+            assert!(result.unwrap_err().is_about(MEDIA_SHARE));
+        }
+        drop(server);
+        run_within(&THREADS, LIMIT, directory, |_| Ok(()))
+            .await
+            .unwrap();
+    }
 }

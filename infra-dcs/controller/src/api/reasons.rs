@@ -122,8 +122,8 @@ reasons! {
             VMTemplateWithoutCDROM;
         (Person, Some("Booting")):
             BootFailed, BootMediumRemains, BootstrapRenderError, DatastoreNotUploadable,
-            EncryptionKeyChanged, EncryptionKeyMissing, HostUploadUnreachable, SecretInvalid,
-            SecretNotFound;
+            EncryptionKeyChanged, EncryptionKeyMissing, HostUploadUnreachable,
+            MediaShareUnreachable, SecretInvalid, SecretNotFound;
         (Person, Some("Running")):
             DiskTooSmall, DuplicateVM, Invalid, SiteRefused, Unsupported, VMNameConflict,
             VMNotFound, VMNotRunning, VMStopped;

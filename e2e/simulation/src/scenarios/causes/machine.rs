@@ -3,7 +3,7 @@
 use cluster_api::labels::{CLONED_FROM_NAME, EXCLUDE_DRAINING};
 use dcs_controller::records::machine;
 use dcs_proto::{
-    error::{FOREIGN_MACHINE, Reason, UPLOAD_DATASTORE, UPLOAD_HOST},
+    error::{FOREIGN_MACHINE, MEDIA_SHARE, Reason, UPLOAD_DATASTORE, UPLOAD_HOST},
     v1::PowerState,
 };
 use manager::clock::Clock;
@@ -404,6 +404,12 @@ pub(super) const CASES: &[Case] = &[
         DCS_MACHINE,
         "HostUploadUnreachable",
         |story| story.refuse(UPLOAD, Reason::Unreachable, Some(UPLOAD_HOST)),
+        AT_THE_SITE,
+    ),
+    Case::anytime(
+        DCS_MACHINE,
+        "MediaShareUnreachable",
+        |story| story.refuse(UPLOAD, Reason::Busy, Some(MEDIA_SHARE)),
         AT_THE_SITE,
     ),
     Case::anytime(

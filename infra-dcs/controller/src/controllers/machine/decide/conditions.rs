@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_api::conditions::ConditionUpdate;
 use dcs_proto::{
     MachineError,
-    error::{FOREIGN_MACHINE, Reason, UPLOAD_DATASTORE, UPLOAD_HOST},
+    error::{FOREIGN_MACHINE, MEDIA_SHARE, Reason, UPLOAD_DATASTORE, UPLOAD_HOST},
 };
 
 use super::plan::{MISSING, POLL};
@@ -78,6 +78,7 @@ pub fn blocked_by_error(type_: &str, doing: &str, error: &MachineError) -> Block
     let (reason, requeue_after) = match error.reason {
         _ if error.is_about(FOREIGN_MACHINE) => (MachineReason::VMNameConflict, MISSING),
         _ if error.is_about(UPLOAD_HOST) => (MachineReason::HostUploadUnreachable, POLL),
+        _ if error.is_about(MEDIA_SHARE) => (MachineReason::MediaShareUnreachable, POLL),
         _ if error.is_about(UPLOAD_DATASTORE) => {
             (MachineReason::DatastoreNotUploadable, MISSING * 3)
         }

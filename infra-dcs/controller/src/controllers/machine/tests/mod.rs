@@ -16,7 +16,7 @@ mod stopping;
 use cluster_api::conditions::Status;
 use dcs_proto::{
     MachineError,
-    error::{FOREIGN_MACHINE, Reason, UPLOAD_DATASTORE, UPLOAD_HOST},
+    error::{FOREIGN_MACHINE, MEDIA_SHARE, Reason, UPLOAD_DATASTORE, UPLOAD_HOST},
     v1::{
         self,
         PowerState::{self, Creating, Running, Stopped, Transition},
@@ -354,6 +354,10 @@ fn reads_console_only_when_node_is_late() {
 #[case(
     MachineError::new(Reason::Busy, "no").about(UPLOAD_DATASTORE, "urn:d"),
     "DatastoreNotUploadable"
+)]
+#[case(
+    MachineError::new(Reason::Busy, "no").about(MEDIA_SHARE, "/media"),
+    "MediaShareUnreachable"
 )]
 #[case(MachineError::new(Reason::Unreachable, "no"), "SiteUnreachable")]
 #[case(MachineError::new(Reason::Capacity, "no").with_code("10410003"), "InsufficientCapacity")]
