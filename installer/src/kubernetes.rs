@@ -32,6 +32,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum time without data. The adapter's commands in its Pod can be silent for long.
 const SILENCE: Duration = Duration::from_secs(120);
 
+/// Returns whether a Cluster has `spec.paused`, which also pauses its other objects.
+pub fn is_paused(cluster: &DynamicObject) -> bool {
+    cluster.data["spec"]["paused"] == true
+}
+
 #[derive(Clone)]
 pub struct Kubernetes<'a> {
     pub installation: &'a Installation,

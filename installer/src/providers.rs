@@ -24,6 +24,11 @@ use crate::{configuration, deployments::disruption_budget, kubernetes::Kubernete
 
 /// Label of everything that clusterctl installs.
 const INSTALLED: &str = "clusterctl.cluster.x-k8s.io";
+const ISSUER: read::Kind = read::Kind {
+    group: "cert-manager.io",
+    version: "v1",
+    name: "Issuer",
+};
 const INTERVAL: Duration = Duration::from_secs(3);
 /// Pods have warnings in every healthy start, such as about a certificate that is being issued.
 const WARN_AFTER: Duration = Duration::from_secs(90);
@@ -57,7 +62,8 @@ async fn apply(own: &Kubernetes<'_>) -> Result<()> {
     let installed = own.list(read::PROVIDER).await?;
     // clusterctl takes cert-manager for installed as soon as its kinds exist. Only a provider
     // proves that an earlier run got further. Without this kind, clusterctl completes cert-manager.
-    if installed.is_empty() {
+    // Deleting the kind would also delete its objects.
+    if installed.is_empty() && own.list(ISSUER).await?.is_empty() {
         let issuers = "--field-selector=metadata.name=issuers.cert-manager.io";
         own.kubectl(&["delete", "crd", "--selector", INSTALLED, issuers], None)
             .await?;
@@ -137,7 +143,12 @@ fn is_available(deployment: &Deployment) -> bool {
 pub async fn ensure_running(own: &Kubernetes<'_>) -> Result<()> {
     let stopped = read::stopped_providers(&own.client).await;
     ensure!(
-        stopped.is_empty(),
+        stopped.unreadable.is_empty(),
+        "cannot read {}",
+        stopped.unreadable.join("; ")
+    );
+    ensure!(
+        stopped.found.is_empty(),
         "a provider does not run; `kubectl basalt why` names it"
     );
     Ok(())

@@ -99,6 +99,9 @@ pub enum Action {
 
 /// Changes those of these VMs and volumes that exist.
 pub async fn change(adapter: &Adapter<'_>, action: Action, urns: &[String]) -> Result<()> {
+    if urns.is_empty() {
+        return Ok(());
+    }
     let flag = match action {
         Action::Start => "start",
         Action::Stop => "stop",

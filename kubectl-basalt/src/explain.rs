@@ -90,7 +90,7 @@ async fn read(target: &Target, options: &Options, registry: &Registry) -> Result
     let requested = options.target(&target.namespace)?;
     let namespace = options.scope.namespace(&target.namespace);
     let listed = read::to_explain(&target.client, namespace).await?;
-    let stopped_providers = read::stopped_providers(&target.client).await;
+    let stopped_providers = read::stopped_providers(&target.client).await.found;
     let objects = Objects::new(listed.objects);
     let errors: Vec<_> = listed.errors.iter().map(ToString::to_string).collect();
     Ok(Reading {

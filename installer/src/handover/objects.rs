@@ -12,7 +12,11 @@ use local_cluster::process::path_flag;
 use serde_json::json;
 
 use super::decide::{ClusterState, Holding};
-use crate::{configuration, folder, kubernetes::Kubernetes, state::Object};
+use crate::{
+    configuration, folder,
+    kubernetes::{Kubernetes, is_paused},
+    state::Object,
+};
 
 /// Runs `clusterctl move` for the namespace of the Cluster.
 pub async fn run_move(source: &Kubernetes<'_>, destination: String) -> Result<()> {
@@ -51,10 +55,7 @@ pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
 pub async fn cluster_state(management: &Kubernetes<'_>) -> Result<ClusterState> {
     Ok(match management.cluster().await? {
         None => ClusterState::Missing,
-        Some(cluster)
-            if cluster.data["spec"]["paused"] == true
-                || cluster.annotations().contains_key(PAUSED) =>
-        {
+        Some(cluster) if is_paused(&cluster) || cluster.annotations().contains_key(PAUSED) => {
             ClusterState::Paused
         }
         Some(_) => ClusterState::Active,

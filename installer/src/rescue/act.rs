@@ -5,29 +5,23 @@
 
 use anyhow::{Context, Result, bail};
 use backup::{Objects, transfer};
-use cluster_api::labels::{EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT};
 use dcs_proto::MANAGEMENT_ID_LABEL;
-use k8s_openapi::api::core::v1::Node;
-use kube::{
-    Api, ResourceExt,
-    api::{DeleteParams, ListParams},
-};
-use kubectl_basalt::{access::read, object::text};
+use kubectl_basalt::access::read;
 use local_cluster::providers::DCS;
-use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::{
     clusters::{self, Saved},
-    observe,
+    files::Files,
+    machines, observe,
     restore::{self, Outcome},
 };
 use crate::{
     adapter::Adapter,
-    backups, folder,
+    backups,
     installation::Installation,
     kubeconfig,
-    kubernetes::Kubernetes,
+    kubernetes::{Kubernetes, is_paused},
     logins::Logins,
     production, providers,
     session::Session,
@@ -36,11 +30,6 @@ use crate::{
     vms::{self, Action, Listing, Status},
     waiting::{self, Goal},
 };
-
-/// The file with the objects that are known to be the newest.
-const SAVED: &str = "saved.json";
-/// The file with all objects that the restored cluster gets.
-const RETURNED: &str = "returned.json";
 
 pub struct Steps<'a> {
     pub installation: &'a Installation,
@@ -62,6 +51,9 @@ impl Steps<'_> {
             session.adopt()?;
             next = match step {
                 Step::Importing | Step::Restoring | Step::Returning if self.is_active().await? => {
+                    screen.print(
+                        "The cluster's own providers can act, so the other steps are left out.",
+                    );
                     Some(Step::Resuming)
                 }
                 Step::Pausing => {
@@ -110,22 +102,38 @@ impl Steps<'_> {
     }
 
     /// Returns whether the cluster's own providers can act: its quorum has returned, or a person has
-    /// rescued it since the last run.
+    /// rescued it since the last run. Silence does not prove the opposite, so a restore stops the
+    /// old VMs again, and a repair keeps asking.
     async fn is_active(&self) -> Result<bool> {
         let Ok(own) = kubeconfig::connect(self.store).await else {
             return Ok(false);
         };
-        let is_resumed = own
-            .cluster()
-            .await?
-            .is_some_and(|cluster| !clusters::is_paused(&cluster));
-        let is_active = is_resumed || self.plan.snapshot.is_none();
-        if is_active {
-            self.installation
-                .screen
-                .print("The cluster's own providers can act, so the other steps are left out.");
+        if self.plan.snapshot.is_none() {
+            return Ok(true);
         }
-        Ok(is_active)
+        let cluster = waiting::retry(&self.installation.screen, async || own.cluster().await);
+        Ok(cluster.await?.is_some_and(|cluster| !is_paused(&cluster)))
+    }
+
+    /// Returns when a cluster that is being repaired answers.
+    async fn until_repaired(&self) {
+        if self.plan.snapshot.is_some() {
+            return std::future::pending().await;
+        }
+        while Kubernetes::own(self.installation).await.is_err() {
+            tokio::time::sleep(waiting::INTERVAL).await;
+        }
+        self.installation.screen.detail("The cluster answers");
+    }
+
+    /// Stops the VMs whose providers cannot be paused.
+    async fn stop_vms(&self) -> Result<()> {
+        let urns = [&self.plan.stop[..], &self.plan.delete].concat();
+        vms::change(self.adapter, Action::Stop, &urns).await
+    }
+
+    fn files(&self) -> Files<'_> {
+        Files(&self.installation.folder)
     }
 
     async fn pause(&self) -> Result<()> {
@@ -142,14 +150,9 @@ impl Steps<'_> {
             None => self.store.own().await?.contents.objects,
         };
         saved.insert(key, own);
-        folder::remove(&self.installation.folder.rescue())?;
-        self.write(SAVED, &saved)?;
-        vms::change(
-            self.adapter,
-            Action::Stop,
-            &[&self.plan.stop[..], &self.plan.delete].concat(),
-        )
-        .await
+        self.files().remove()?;
+        self.files().set_saved(&saved)?;
+        self.stop_vms().await
     }
 
     async fn import(&self, session: &mut Session<'_>) -> Result<()> {
@@ -164,7 +167,11 @@ impl Steps<'_> {
                 .await?;
         }
         session.active_temporary().await?;
-        let objects = self.saved()?.remove(&cluster.key()).unwrap_or_default();
+        let objects = self
+            .files()
+            .saved()?
+            .remove(&cluster.key())
+            .unwrap_or_default();
         if let Some(name) = cluster.identity() {
             transfer::create(&temporary.client, &self.identity(name)).await?;
         }
@@ -193,6 +200,8 @@ impl Steps<'_> {
         let Installation {
             cluster, screen, ..
         } = self.installation;
+        // A person or the site may have started them since an interrupted run.
+        self.stop_vms().await?;
         let temporary = session.active_temporary().await?;
         production::apply_logins(&temporary, self.logins).await?;
         let processes = session.temporary().await?;
@@ -208,9 +217,11 @@ impl Steps<'_> {
         // These VMs have addresses that the pools take for free.
         let before_confirmation =
             async || vms::change(self.adapter, Action::Delete, &self.plan.delete).await;
-        let outcome = processes
-            .while_running(restore::run(&temporary, &self.plan, before_confirmation))
-            .await?;
+        let work = restore::run(&temporary, &self.plan, before_confirmation);
+        let outcome = tokio::select! {
+            outcome = processes.while_running(work) => outcome?,
+            () = self.until_repaired() => Outcome::Done,
+        };
         let Outcome::Refused(cause) = outcome else {
             return Ok(());
         };
@@ -220,21 +231,25 @@ impl Steps<'_> {
             ..self.plan.clone()
         });
         session.adopt()?;
-        take_back(session).await?;
+        if self.plan.is_rollback {
+            take_back(session, &self.connect().await?).await?;
+        } else {
+            forget(session).await?;
+        }
         bail!("no Machine was deleted, and the rescue is taken back: {cause}")
     }
 
     async fn complete(&self, session: &mut Session<'_>) -> Result<()> {
         let processes = session.temporary().await?;
         let temporary = processes.access.clone();
-        delete_machines(&temporary, &self.plan.lost).await?;
+        machines::delete(&temporary, &self.plan.lost).await?;
         processes
             .while_running(waiting::until(&temporary, Goal::Done))
             .await?;
         kubeconfig::save(&temporary).await?;
-        let mut saved = self.saved()?;
+        let mut saved = self.files().saved()?;
         saved.extend(clusters::pause_and_save(&temporary).await?);
-        self.write(SAVED, &saved)
+        self.files().set_saved(&saved)
     }
 
     async fn hand_back(&self) -> Result<()> {
@@ -242,20 +257,10 @@ impl Steps<'_> {
         let own = self.connect().await?;
         // The providers of an old snapshot may not know all fields.
         providers::install(&own).await?;
-        // The choice depends on the copies in the cluster, which an interrupted run has changed.
-        let objects = if let Some(objects) = self.read(RETURNED)? {
-            objects
-        } else {
-            let listing = Listing::read(self.adapter).await?;
-            let snapshot = self
-                .plan
-                .snapshot
-                .as_ref()
-                .context("a repair returns no objects")?;
-            clusters::newer_objects(&own, self.store, &listing, self.saved()?, snapshot.time)
-                .await?
+        let objects = match self.files().returned()? {
+            Some(objects) => objects,
+            None => self.choose_objects(&own).await?,
         };
-        self.write(RETURNED, &objects)?;
         screen.detail(&format!("{} objects", objects.len()));
         let key = self.store.key()?.context("the backup key is missing")?;
         let keys = transfer::key_secrets(&objects, key.to_file().as_bytes());
@@ -264,6 +269,17 @@ impl Steps<'_> {
             transfer::create(&own.client, &keys).await
         })
         .await
+    }
+
+    /// The choice is stored, because it depends on the copies in the cluster, which are replaced.
+    async fn choose_objects(&self, own: &Kubernetes<'_>) -> Result<Vec<Value>> {
+        let listing = Listing::read(self.adapter).await?;
+        let snapshot = self.plan.snapshot.as_ref();
+        let time = snapshot.context("a repair returns no objects")?.time;
+        let saved = self.files().saved()?;
+        let objects = clusters::newer_objects(own, self.store, &listing, saved, time).await?;
+        self.files().set_returned(&objects)?;
+        Ok(objects)
     }
 
     async fn resume(&self) -> Result<()> {
@@ -276,16 +292,18 @@ impl Steps<'_> {
             })
             .await;
         }
+        // The quorum may have been lost during an interrupted rollback.
+        waiting::retry(screen, async || clusters::undo_pause(&own).await).await?;
         // If the quorum has returned by itself, their VMs exist.
         let objects = waiting::retry(screen, async || own.objects().await).await?;
-        let machines = observe::take_machines(Objects(&objects), &mut listing.vms);
+        let existing = observe::take_machines(Objects(&objects), &mut listing.vms);
         let mut lost = self.plan.lost.clone();
         lost.retain(|name| {
-            machines
+            existing
                 .iter()
                 .any(|machine| machine.name == *name && !machine.is(Status::Running))
         });
-        delete_machines(&own, &lost).await
+        machines::delete(&own, &lost).await
     }
 
     async fn connect(&self) -> Result<Kubernetes<'_>> {
@@ -294,84 +312,18 @@ impl Steps<'_> {
         })
         .await
     }
-
-    fn saved(&self) -> Result<Saved> {
-        self.read(SAVED)?
-            .context("private/rescue is lost; begin again in a new folder")
-    }
-
-    /// The parser's error is dropped, because it could quote a Secret.
-    fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
-        let path = self.installation.folder.rescue().join(name);
-        let parsed = folder::read_optional(&path)?.map(|text| serde_json::from_str(&text));
-        parsed
-            .transpose()
-            .ok()
-            .with_context(|| format!("{} is damaged", path.display()))
-    }
-
-    fn write(&self, name: &str, content: &impl Serialize) -> Result<()> {
-        folder::replace(
-            &self.installation.folder.rescue().join(name),
-            serde_json::to_vec(content)?,
-        )
-    }
 }
 
 /// Ends a rescue that has at most paused Clusters and stopped VMs.
-pub async fn take_back(session: &mut Session<'_>) -> Result<()> {
-    if let Ok(own) = Kubernetes::own(session.installation).await {
-        clusters::undo_pause(&own).await?;
-    }
+pub async fn take_back(session: &mut Session<'_>, own: &Kubernetes<'_>) -> Result<()> {
+    let screen = &session.installation.screen;
+    waiting::retry(screen, async || clusters::undo_pause(own).await).await?;
     forget(session).await
 }
 
 async fn forget(session: &mut Session<'_>) -> Result<()> {
     session.erase_temporary().await?;
-    folder::remove(&session.installation.folder.rescue())?;
+    Files(&session.installation.folder).remove()?;
     session.state.rescue = None;
     session.state.save(&session.installation.folder)
-}
-
-/// Deletes Machines whose VMs are gone. Their Nodes go first, so that the pods of providers start
-/// elsewhere at once.
-pub async fn delete_machines(management: &Kubernetes<'_>, names: &[String]) -> Result<()> {
-    let installation = management.installation;
-    let api = management.api(&read::MACHINE);
-    let annotations = json!({EXCLUDE_DRAINING: "", EXCLUDE_VOLUME_WAIT: ""});
-    waiting::retry(&installation.screen, async || {
-        let own = Kubernetes::own(installation).await?;
-        let nodes = Api::<Node>::all(own.client.clone());
-        let mut machines = api.list(&ListParams::default()).await?.items;
-        machines.retain(|machine| names.contains(&machine.name_any()));
-        for node in nodes.list(&ListParams::default()).await? {
-            // A new machine can have the name of a lost one, but not its provider ID.
-            let id = node
-                .spec
-                .as_ref()
-                .and_then(|spec| spec.provider_id.as_deref());
-            if machines
-                .iter()
-                .any(|machine| Some(text(machine, "/spec/providerID")) == id)
-            {
-                nodes
-                    .delete(&node.name_any(), &DeleteParams::default())
-                    .await?;
-            }
-        }
-        for name in machines.iter().map(ResourceExt::name_any) {
-            transfer::patch(
-                &api,
-                &name,
-                json!({"metadata": {"annotations": annotations}}),
-            )
-            .await?;
-            api.delete(&name, &DeleteParams::default()).await?;
-            installation
-                .screen
-                .detail(&format!("Machine {name} is being replaced"));
-        }
-        Ok(())
-    })
-    .await
 }

@@ -16,7 +16,11 @@ use kube::{ResourceExt, core::DynamicObject};
 use kubectl_basalt::access::read;
 use serde_json::{Value, json};
 
-use crate::{kubernetes::Kubernetes, store::Store, vms::Listing};
+use crate::{
+    kubernetes::{Kubernetes, is_paused},
+    store::Store,
+    vms::Listing,
+};
 
 /// The value of [`PAUSED_BY_RESTORE`] for objects that were current when they were paused.
 const CURRENT: &str = "current";
@@ -39,10 +43,6 @@ pub fn key(object: &Value) -> String {
 pub fn pause_of(cluster: &DynamicObject) -> Option<&str> {
     let value = cluster.annotations().get(PAUSED_BY_RESTORE);
     value.map(String::as_str).filter(|_| is_paused(cluster))
-}
-
-pub fn is_paused(cluster: &DynamicObject) -> bool {
-    cluster.data["spec"]["paused"] == true
 }
 
 async fn objects_of(management: &Kubernetes<'_>, cluster: &DynamicObject) -> Result<Vec<Value>> {

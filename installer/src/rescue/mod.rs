@@ -3,6 +3,8 @@
 mod act;
 mod clusters;
 mod decide;
+mod files;
+mod machines;
 mod observe;
 mod restore;
 mod text;
@@ -92,18 +94,13 @@ impl Run<'_> {
     /// Returns false if the user declines a proposal.
     async fn rescue(&self, session: &mut Session<'_>) -> Result<bool> {
         let screen = &self.installation.screen;
-        match session.state.rescue.clone() {
-            // Nothing is lost yet, and the cluster may have changed since the confirmation.
-            Some(Rescue {
-                step: Step::Pausing,
-                ..
-            }) => act::take_back(session).await?,
-            Some(begun) if self.continues(&begun) => {
-                screen.print("Continuing the rescue that you have confirmed.");
-                self.use_temporary_cluster(session, begun).await?;
-                return Ok(true);
-            }
-            _ => {}
+        if let Some(begun) = session.state.rescue.clone()
+            && begun.step != Step::Pausing
+            && self.continues(&begun)
+        {
+            screen.print("Continuing the rescue that you have confirmed.");
+            self.use_temporary_cluster(session, begun).await?;
+            return Ok(true);
         }
         let mut has_started_vms = false;
         loop {
@@ -128,7 +125,7 @@ impl Run<'_> {
                 Way::Replace(lost) => {
                     let own = Kubernetes::own(self.installation).await?;
                     screen
-                        .stage("Deleting the Machines", act::delete_machines(&own, &lost))
+                        .stage("Deleting the Machines", machines::delete(&own, &lost))
                         .await?;
                 }
                 Way::FromOutside(plan) => {
@@ -162,7 +159,18 @@ impl Run<'_> {
     async fn examine(&self, session: &mut Session<'_>) -> Result<Facts> {
         let screen = &self.installation.screen;
         let examined = async {
-            let facts = observe::facts(&mut session.state, &self.adapter, &self.store).await?;
+            let own = kubeconfig::connect(&self.store).await;
+            let own = own
+                .inspect_err(|error| screen.log(&format!("{error:#}")))
+                .ok();
+            // In this step, nothing is lost yet, and the cluster may have changed since the
+            // confirmation. The record remains until the cluster answers.
+            let step = session.state.rescue.as_ref().map(|rescue| rescue.step);
+            if let (Some(own), Some(Step::Pausing)) = (&own, step) {
+                act::take_back(session, own).await?;
+            }
+            let state = &mut session.state;
+            let facts = observe::facts(state, own.as_ref(), &self.adapter, &self.store).await?;
             screen.detail(&text::findings(&facts));
             Ok(facts)
         };
@@ -181,10 +189,8 @@ impl Run<'_> {
     async fn start(&self, facts: &Facts, urns: &[String]) -> Result<()> {
         vms::change(&self.adapter, Action::Start, urns).await?;
         if !facts.lacks_majority(&[Status::Running, Status::Stopped]) {
-            // The virtual address still moves after the first answer, which breaks connections.
             let settled = async || {
                 let own = kubeconfig::connect(&self.store).await?;
-                own.objects().await?;
                 providers::ensure_running(&own).await
             };
             waiting::retry(&self.installation.screen, settled).await?;

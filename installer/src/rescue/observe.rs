@@ -11,14 +11,21 @@ use super::{
 };
 use crate::{
     adapter::Adapter,
-    kubeconfig,
+    kubernetes::Kubernetes,
     state::State,
     store::Store,
     vms::{Item, Listing},
+    waiting,
 };
 
-/// Also sets the ID of the management cluster in the state, without saving it.
-pub async fn facts(state: &mut State, adapter: &Adapter<'_>, store: &Store<'_>) -> Result<Facts> {
+/// Also sets the ID of the management cluster in the state, without saving it. `own` is the cluster,
+/// if it answers.
+pub async fn facts(
+    state: &mut State,
+    own: Option<&Kubernetes<'_>>,
+    adapter: &Adapter<'_>,
+    store: &Store<'_>,
+) -> Result<Facts> {
     let installation = adapter.installation;
     let key = installation.cluster.key();
     let listing = Listing::read(adapter).await?;
@@ -29,25 +36,17 @@ pub async fn facts(state: &mut State, adapter: &Adapter<'_>, store: &Store<'_>) 
         anyhow::Ok(latest.snapshots().await?)
     };
     let snapshots = stored.await.map_err(|error| format!("{error:#}"));
-    let server = match kubeconfig::connect(store).await {
-        Ok(own) => {
-            state.management_id = Some(own.management_id().await?);
-            if own
-                .cluster()
-                .await?
-                .is_some_and(|cluster| clusters::pause_of(&cluster).is_none())
-            {
-                objects = own.objects().await?;
-                Server::Working
-            } else {
-                Server::WithoutCluster
-            }
+    let mut server = Server::Silent;
+    if let Some(own) = own {
+        // After a cold start, API servers and the virtual address break connections for a while.
+        let (id, current) = waiting::retry(&installation.screen, async || read(own).await).await?;
+        state.management_id = Some(id);
+        server = Server::WithoutCluster;
+        if let Some(current) = current {
+            objects = current;
+            server = Server::Working;
         }
-        Err(error) => {
-            installation.screen.log(&format!("{error:#}"));
-            Server::Silent
-        }
-    };
+    }
     if state.management_id.is_none() {
         state.management_id = listing.manager_of(&key)?;
     }
@@ -69,6 +68,18 @@ pub async fn facts(state: &mut State, adapter: &Adapter<'_>, store: &Store<'_>) 
         other_vms: vms,
         snapshots,
     })
+}
+
+/// Returns the ID of the management cluster, and the objects of the Cluster unless it is missing or a
+/// rescue has paused it.
+async fn read(own: &Kubernetes<'_>) -> Result<(String, Option<Vec<Value>>)> {
+    let id = own.management_id().await?;
+    match own.cluster().await? {
+        Some(cluster) if clusters::pause_of(&cluster).is_none() => {
+            Ok((id, Some(own.objects().await?)))
+        }
+        _ => Ok((id, None)),
+    }
 }
 
 /// Moves each VM to its Machine. The URN also finds a VM whose mark was overwritten.

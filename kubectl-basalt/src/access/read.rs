@@ -293,8 +293,8 @@ pub async fn installation(client: &Client) -> Listed {
     collect(join_all(lists).await)
 }
 
-/// Returns the providers that do not run. What the user may not read shows nothing.
-pub async fn stopped_providers(client: &Client) -> Vec<StoppedProvider> {
+/// Returns the providers that do not run. What cannot be read shows nothing.
+pub async fn stopped_providers(client: &Client) -> Partial<Vec<StoppedProvider>> {
     let labelled = || ListParams::default().labels(providers::SELECTOR);
     let of_managers = ListParams::default().fields("metadata.namespace!=kube-node-lease");
     let lists = [
@@ -307,13 +307,21 @@ pub async fn stopped_providers(client: &Client) -> Vec<StoppedProvider> {
         list(client, None, ApiResource::erase::<Lease>(&()), of_managers),
     ];
     let (lists, time) = tokio::join!(join_all(lists), server_time(client));
-    let mut objects = collect(lists).objects;
-    if providers::stopped(&Objects::new(objects.clone()), time).is_empty() {
-        return Vec::new();
+    let Listed {
+        mut objects,
+        errors,
+    } = collect(lists);
+    let mut unreadable: Vec<_> = errors.iter().map(ToString::to_string).collect();
+    if time.is_none() {
+        unreadable.push("the time of the API server".to_owned());
     }
-    let pods = list(client, None, ApiResource::erase::<Pod>(&()), labelled()).await;
-    objects.extend(collect(vec![pods]).objects);
-    providers::stopped(&Objects::new(objects), time)
+    let mut found = providers::stopped(&Objects::new(objects.clone()), time);
+    if !found.is_empty() {
+        let pods = list(client, None, ApiResource::erase::<Pod>(&()), labelled()).await;
+        objects.extend(collect(vec![pods]).objects);
+        found = providers::stopped(&Objects::new(objects), time);
+    }
+    Partial { found, unreadable }
 }
 
 /// Returns the time of the API server, with a precision of one second.

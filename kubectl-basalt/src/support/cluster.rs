@@ -107,7 +107,7 @@ async fn why(client: &Client, objects: &Objects) -> Result<String> {
     let now = Timestamp::now();
     let mut report =
         Report::new(objects, Vec::new(), None, &Registry::load()?, now).context("no report")?;
-    report.stopped_providers = read::stopped_providers(client).await;
+    report.stopped_providers = read::stopped_providers(client).await.found;
     Ok(format!(
         "{}\n{}",
         text::why(&report, now)?,
