@@ -104,7 +104,10 @@ impl NodeImage {
             programs: Some(programs),
             ..parse_options(&["--kubernetes-version", &kubernetes])?
         };
-        let (name, _) = image::build(NODE_IMAGE, &options, upstream.progress)?;
+        let (name, _) = image::build(NODE_IMAGE, &options, upstream.progress).context(
+            "cannot build the node image; if that needs flags, run `cargo xtask image` with them, \
+             and then this command again",
+        )?;
         Ok(Self {
             directory: paths::node_images(),
             name,
@@ -141,7 +144,10 @@ fn build_release(directory: PathBuf, progress: &Progress) -> Result<PathBuf> {
         let mut options: release::Options =
             parse_options(&["--architectures=amd64", "--without-demo"])?;
         options.output = Some(directory.clone());
-        release::run(&options, progress)?;
+        release::run(&options, progress).context(
+            "cannot build the release; if that needs flags, run `cargo xtask release` with them, \
+             and then this command again",
+        )?;
     }
     Ok(directory)
 }

@@ -43,11 +43,7 @@ impl Upstream<'_> {
             if let Some(checksums) = checksums {
                 return self.text(&format!("{base}/{checksums}"));
             }
-            let release: Value = self
-                .text(&format!(
-                    "api.github.com/repos/{project}/releases/tags/{version}"
-                ))?
-                .parse()?;
+            let release = self.release(project, version)?;
             let asset = release["assets"]
                 .as_array()
                 .into_iter()
@@ -58,6 +54,25 @@ impl Upstream<'_> {
                 .map(str::to_owned)
                 .with_context(|| format!("GitHub lists no digest of {name} in {project} {version}"))
         })
+    }
+
+    /// Asks GitHub's API, which limits the calls of an address. So the cache keeps the answer.
+    fn release(&self, project: &str, version: &str) -> Result<Value> {
+        let address = format!("api.github.com/repos/{project}/releases/tags/{version}");
+        let file = self.cache.join(&address);
+        if let Some(kept) = fs::read_to_string(&file)
+            .ok()
+            .and_then(|text| text.parse().ok())
+        {
+            return Ok(kept);
+        }
+        let text = self.text(&address).context(
+            "cannot read the digests; after the status 403 or 429, wait for an hour, because \
+             GitHub allows each address 60 calls in that time",
+        )?;
+        fs::create_dir_all(file.with_file_name(""))?;
+        fs::write(file, &text)?;
+        Ok(text.parse()?)
     }
 
     /// Downloads a file, unless the cache has it unchanged.
@@ -115,6 +130,27 @@ pub fn checksum_file(download: &Path) -> PathBuf {
 mod tests {
     use super::*;
     use crate::shipped::sha256;
+
+    #[test]
+    fn asks_github_once_for_a_release() {
+        let directory = tempfile::tempdir().unwrap();
+        let served = directory
+            .path()
+            .join("api.github.com/repos/a/b/releases/tags");
+        let mirror = format!("file://{}", directory.path().display());
+        let upstream = Upstream {
+            cache: directory.path().join("cache"),
+            mirror: Some(&mirror),
+            progress: &Progress::default(),
+        };
+        let error = upstream.release("a/b", "v1").unwrap_err();
+        assert!(error.to_string().contains("60 calls"));
+        fs::create_dir_all(&served).unwrap();
+        fs::write(served.join("v1"), r#"{"assets": []}"#).unwrap();
+        let first = upstream.release("a/b", "v1").unwrap();
+        fs::remove_dir_all(served).unwrap();
+        assert_eq!(upstream.release("a/b", "v1").unwrap(), first);
+    }
 
     #[test]
     fn refuses_a_changed_file_and_keeps_a_verified_one() {
