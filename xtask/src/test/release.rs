@@ -132,9 +132,12 @@ pub fn is_never_overwritten() -> Result<()> {
         "backup has changed since its release",
     )?;
 
-    let mut raise = Command::new(&*paths::THIS_PROGRAM);
-    raise.env(paths::ROOT_VARIABLE, root);
-    command::output(raise.args(["version", "raise", "backup", "fix"]))?;
+    // The installer is built from the library of the add-on.
+    for component in ["backup", "installer"] {
+        let mut raise = Command::new(&*paths::THIS_PROGRAM);
+        raise.env(paths::ROOT_VARIABLE, root);
+        command::output(raise.args(["version", "raise", component, "fix"]))?;
+    }
     run(&["--manifests-only"])?;
     let after = fs::read_to_string(&sums)?;
     let added: Vec<_> = after
