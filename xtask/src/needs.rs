@@ -18,6 +18,8 @@ pub enum Need {
     Servers,
     /// skopeo, and a container registry.
     Registry,
+    /// NFS-Ganesha.
+    NfsServer,
     /// Flux's kustomize-controller.
     Flux,
     /// The images of the optional add-ons of the cluster templates.

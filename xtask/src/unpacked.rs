@@ -1,7 +1,13 @@
 //! Debian packages that are extracted into the cache, because their installation would start
 //! services on this machine.
 
-use std::{env::consts::ARCH, fs, path::PathBuf, process::Command};
+use std::{
+    env::{self, consts::ARCH},
+    ffi::OsString,
+    fs,
+    path::PathBuf,
+    process::Command,
+};
 
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
@@ -24,6 +30,35 @@ pub fn server(path: &str, progress: &Progress) -> Result<Command> {
         root.join(format!("usr/lib/{ARCH}-linux-gnu")),
     );
     Ok(command)
+}
+
+/// The files of NFS-Ganesha.
+pub struct NfsServer {
+    /// The server.
+    pub program: PathBuf,
+    /// The value of `LD_LIBRARY_PATH`.
+    pub libraries: OsString,
+    /// The directory with its back ends.
+    pub plugins: PathBuf,
+}
+
+/// Returns an NFS server that needs nothing of the kernel.
+pub fn nfs_server(progress: &Progress) -> Result<NfsServer> {
+    const PACKAGES: &str = "nfs-ganesha nfs-ganesha-vfs libntirpc4.3 liburcu8 libnfsidmap1 \
+                            libwbclient0 libdbus-1-3";
+    let root = root("nfs", PACKAGES, progress)?;
+    let system = format!("lib/{ARCH}-linux-gnu");
+    let usr = root.join("usr");
+    let directories = [
+        usr.join(&system),
+        usr.join("lib/ganesha"),
+        root.join(&system),
+    ];
+    Ok(NfsServer {
+        program: usr.join("bin/ganesha.nfsd"),
+        libraries: env::join_paths(directories)?,
+        plugins: usr.join(system).join("ganesha"),
+    })
 }
 
 /// Returns a directory with the files of packages, which are separated by spaces. Downloads them if

@@ -89,6 +89,20 @@ pub fn extend_timeouts_of_class(objects: &mut [Value]) -> Result<()> {
     Ok(())
 }
 
+/// Lets machines of the class have one CPU. Two emulated ones wait for each other whenever the host
+/// gives a core to the control plane, so a boot on two cores takes several times as long.
+pub fn allow_one_cpu(objects: &mut [Value]) -> Result<()> {
+    let mut variables = edit::find(objects, "ClusterClass", "basalt-v1")?["spec"]["variables"]
+        .as_array_mut()
+        .into_iter()
+        .flatten();
+    let size = variables
+        .find(|variable| variable["name"] == "size")
+        .context("the class has no variable size")?;
+    size["schema"]["openAPIV3Schema"]["properties"]["cpus"]["minimum"] = json!(1);
+    Ok(())
+}
+
 /// An emulated API server starts in three minutes, and kubeadm waits for one.
 fn kubeadm_timeouts() -> Value {
     json!({"kubernetesAPICallSeconds": 900, "controlPlaneComponentHealthCheckSeconds": 900})

@@ -86,6 +86,7 @@ pub fn provide_needs(
                 packages::ensure_for_test("skopeo", progress)?;
                 xtask::unpacked::registry(progress)?;
             }
+            Need::NfsServer => _ = xtask::unpacked::nfs_server(progress)?,
             Need::Flux => _ = toolchain::flux(progress)?,
             Need::AddOns => crate::add_ons::prepare(prepared, progress)?,
             Need::InMemoryProvider => _ = toolchain::cluster_api::in_memory_provider(progress)?,

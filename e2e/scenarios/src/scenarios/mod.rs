@@ -35,6 +35,7 @@ mod manual;
 mod mistakes;
 mod neighbours;
 mod network_policy;
+mod nfs;
 mod nodes;
 mod options;
 mod outages;

@@ -12,7 +12,7 @@ use environment::{
     kinds,
     kubectl::Kubectl,
     mirror::Mirror,
-    qemu::TIMEOUT,
+    qemu::{TIMEOUT, allow_one_cpu},
     steps, vm_template, wait,
 };
 use kube::{
@@ -23,7 +23,8 @@ use serde_json::{Value, json};
 use xtask::{fleet::name, progress::Progress};
 
 use super::{
-    hardening, image_contents, kubernetes_tests, network_policy, outages::in_portal, pod_network,
+    hardening, image_contents, kubernetes_tests, network_policy, nfs, outages::in_portal,
+    pod_network, seeds,
 };
 use crate::invariants;
 
@@ -86,100 +87,114 @@ const ANY_IMAGE: &[NodeCheck<'_>] = &[
                   && ! grep PullImage /run/log.txt | grep -E 'kube-|pause|etcd|coredns'",
     },
 ];
+/// Check of a later boot.
+const WITHOUT_CD: NodeCheck<'_> = NodeCheck {
+    expected: "the CD is not needed again",
+    command: "! blkid -p /dev/sr0 && ! journalctl -b -u boot-medium | grep Applied",
+};
 /// Prints what each machine creates for itself.
 const IDENTITY: &str =
     "cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub /etc/iscsi/initiatorname.iscsi";
 
-/// A worker boots the node image with UEFI and a config drive. Its disk grows, it reboots, loses
-/// power, and is replaced.
+/// What a worker with the node image goes through. Without KVM, each takes up to 20 minutes.
+#[derive(Debug)]
+enum Case {
+    Expansion,
+    Reboot,
+    PowerCut,
+    Replacement,
+    Nfs,
+    Workloads,
+}
+
+const CASES: [Case; 6] = [
+    Case::Expansion,
+    Case::Reboot,
+    Case::PowerCut,
+    Case::Replacement,
+    Case::Nfs,
+    // This follows the checks of the image, because its add-on is pulled and has `kube-` in its
+    // name, like the images of kubeadm.
+    Case::Workloads,
+];
+
+/// A worker boots the node image with UEFI and a config drive, and goes through the cases.
 pub async fn node_image(
     environment: &mut Environment,
-    shapes: &[Shape],
+    shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
-    for shape in shapes {
-        let template =
-            vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
-        let mirror = Mirror::start(environment.network).await?;
-        let mut objects = shape.objects()?;
-        emulate(&mut objects, shape, Role::Worker, &mirror, &template)?;
-        set_worker_disks(&mut objects, shape, &[DATA_PATH])?;
-        let control_plane = shape.first_control_plane_node();
-        let worker = shape.first_worker_node();
-        create(environment, shape, &objects, progress).await?;
-        check(
-            environment,
-            shape,
-            &worker,
-            &[NODE_IMAGE, ANY_IMAGE].concat(),
-        )
-        .await?;
-        image_contents::check(environment, shape, &worker).await?;
-        let run = async |environment: &Environment, script: &str| {
-            steps::run_on(environment, shape, &worker, script).await
-        };
-        let identity = run(environment, IDENTITY).await?;
-        let file = format!("mountpoint -q {DATA_PATH} && cd {DATA_PATH} &&");
-        run(environment, &format!("{file} echo kept > file && sync")).await?;
-        let kept = [NodeCheck {
-            expected: "the persistent disk has its data",
-            command: &format!("{file} grep kept file"),
-        }];
-
-        expand_disk(environment, shape, &worker, &mut objects, progress).await?;
-        hardening::check_node_image(environment, shape, &worker).await?;
-        reboot(environment, shape, &worker, Stop::Reboot, progress).await?;
-        hardening::check_shutdown(environment, shape, &worker).await?;
-        reboot(environment, shape, &worker, Stop::PowerCut, progress).await?;
-        pod_network::check(
-            environment,
-            shape,
-            [&control_plane, &worker],
-            TIMEOUT,
-            progress,
-        )
-        .await?;
-        let once = [NodeCheck {
-            expected: "the CD is not needed again",
-            command: "! blkid -p /dev/sr0 && ! journalctl -b -u boot-medium | grep Applied",
-        }];
-        check(
-            environment,
-            shape,
-            &worker,
-            &[NODE_IMAGE, &once, &kept].concat(),
-        )
-        .await?;
+    let template = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
+    let mirror = Mirror::start(environment.network).await?;
+    let mut objects = shape.objects()?;
+    emulate(&mut objects, shape, Role::Worker, &mirror, &template)?;
+    set_worker_disks(&mut objects, shape, &[DATA_PATH])?;
+    let control_plane = shape.first_control_plane_node();
+    let worker = shape.first_worker_node();
+    let nodes = [control_plane.as_str(), &worker];
+    create(environment, shape, &objects, progress).await?;
+    let checks = [NODE_IMAGE, ANY_IMAGE].concat();
+    check(environment, shape, &worker, &checks).await?;
+    image_contents::check(environment, shape, &worker).await?;
+    let run = async |environment: &Environment, script: &str| {
+        steps::run_on(environment, shape, &worker, script).await
+    };
+    let identity = run(environment, IDENTITY).await?;
+    let file = format!("mountpoint -q {DATA_PATH} && cd {DATA_PATH} &&");
+    run(environment, &format!("{file} echo kept > file && sync")).await?;
+    let kept = NodeCheck {
+        expected: "the persistent disk has its data",
+        command: &format!("{file} grep kept file"),
+    };
+    let has_returned = async |environment: &Environment| {
+        pod_network::check(environment, shape, nodes, TIMEOUT, progress).await?;
+        let checks = [NODE_IMAGE, &[WITHOUT_CD, kept]].concat();
+        check(environment, shape, &worker, &checks).await?;
         ensure!(
             run(environment, IDENTITY).await? == identity,
-            "the reboot has changed the identity of {worker}"
+            "the boot has changed the identity of {worker}"
         );
+        Ok(())
+    };
 
-        replace_worker(environment, shape, progress).await?;
-        check(environment, shape, &worker, &kept).await?;
-        let other = run(environment, IDENTITY).await?;
-        ensure!(
-            identity.lines().all(|line| !other.contains(line)),
-            "two machines share a part of\n{identity}"
-        );
-        // This follows the checks of the image, because the add-on is pulled and has `kube-` in its
-        // name, like the images of kubeadm.
-        steps::select_add_on(environment, shape, "network-policies").await?;
-        network_policy::check(
-            environment,
-            shape,
-            [&control_plane, &worker],
-            TIMEOUT / 4,
-            progress,
-        )
-        .await?;
-        // One test at a time: with three, a pod on one emulated CPU can miss the five minutes that
-        // a test allows.
-        kubernetes_tests::check_selection(environment, shape, 1, progress).await?;
-        invariants::hold(environment, shape).await?;
-        steps::delete_within(environment, shape, TIMEOUT, progress).await?;
+    for case in seeds::cases(&CASES)? {
+        let stage = progress.stage(format!("BASALT_CASE={case:?}"));
+        match case {
+            Case::Expansion => {
+                expand_disk(environment, shape, &worker, &mut objects, progress).await?;
+            }
+            Case::Reboot => {
+                hardening::check_node_image(environment, shape, &worker).await?;
+                reboot(environment, shape, &worker, Stop::Reboot, progress).await?;
+                hardening::check_shutdown(environment, shape, &worker).await?;
+                has_returned(environment).await?;
+            }
+            Case::PowerCut => {
+                reboot(environment, shape, &worker, Stop::PowerCut, progress).await?;
+                has_returned(environment).await?;
+            }
+            Case::Replacement => {
+                replace_worker(environment, shape, progress).await?;
+                check(environment, shape, &worker, &[kept]).await?;
+                let other = run(environment, IDENTITY).await?;
+                ensure!(
+                    identity.lines().all(|line| !other.contains(line)),
+                    "two machines share a part of\n{identity}"
+                );
+            }
+            Case::Nfs => nfs::check(environment, shape, &worker, TIMEOUT / 4, progress).await?,
+            Case::Workloads => {
+                steps::select_add_on(environment, shape, "network-policies").await?;
+                network_policy::check(environment, shape, nodes, TIMEOUT / 4, progress).await?;
+                // One test at a time: with three, a pod on one emulated CPU can miss the five
+                // minutes that a test allows.
+                kubernetes_tests::check_selection(environment, shape, 1, progress).await?;
+            }
+        }
+        stage.done("");
     }
-    Ok(())
+    invariants::hold(environment, shape).await?;
+    steps::delete_within(environment, shape, TIMEOUT, progress).await
 }
 
 /// A worker with an ordinary image joins a control plane machine that is a sandbox.
@@ -281,6 +296,9 @@ pub fn emulate(
     mirror: &Mirror,
     template: &str,
 ) -> Result<()> {
+    allow_one_cpu(objects)?;
+    // kubeadm demands two for a control plane machine.
+    let cpus = if role == Role::Worker { 1 } else { 2 };
     for (name, value) in [
         (
             "versions",
@@ -290,7 +308,7 @@ pub fn emulate(
             "boot",
             json!({"format": name(shape.boot), "mediaLayout": "ConfigDrive"}),
         ),
-        ("size", json!({"cpus": 2, "memoryMB": 3072})),
+        ("size", json!({"cpus": cpus, "memoryMB": 3072})),
         (
             "registry",
             json!({"name": mirror.host(), "ca": mirror.certificate}),

@@ -441,9 +441,10 @@ pub const SCENARIOS: &[Scenario] = &[
         variants: &[Variant::sandbox(When::Soak).needing(&[
             Need::AddOns,
             Need::KubernetesTests,
+            Need::NfsServer,
             Need::NodeImage,
         ])],
-        function: all_clusters!(qemu::node_image),
+        function: one_cluster!(qemu::node_image),
     },
     Scenario {
         name: "QEMU: a sandbox joins on a Debian host with cgroup v2 and swap",
