@@ -78,6 +78,9 @@ struct RunOptions {
     /// Continue after the seeds that the same command has with lower parts
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     part: u64,
+    /// Run only a third of the worlds. Consecutive numbers select the thirds in turn
+    #[arg(long, value_name = "NUMBER")]
+    turn: Option<u64>,
     /// Number of worlds that run at the same time [default: number of processors]
     #[arg(long)]
     threads: Option<usize>,
@@ -94,7 +97,13 @@ impl RunOptions {
     fn seeds_for(&self, worlds: u64) -> Range<u64> {
         let count = self.seeds.unwrap_or(worlds).saturating_mul(self.times);
         let end_of = |part| self.from.saturating_add(count.saturating_mul(part));
-        end_of(self.part - 1)..end_of(self.part)
+        let start = end_of(self.part - 1);
+        let end = end_of(self.part);
+        let Some(turn) = self.turn else {
+            return start..end;
+        };
+        let start_of = |third: u64| start + (end - start).saturating_mul(third) / 3;
+        start_of(turn % 3)..start_of(turn % 3 + 1)
     }
 }
 
@@ -297,6 +306,9 @@ mod tests {
     #[case("--times=10", 0..300)]
     #[case("--times=10 --part=2", 300..600)]
     #[case("--from=7 --seeds=5 --part=3", 17..22)]
+    #[case("--seeds=8 --turn=3", 0..2)]
+    #[case("--seeds=8 --turn=4", 2..5)]
+    #[case("--seeds=8 --turn=5", 5..8)]
     fn a_part_begins_where_the_one_before_ends(#[case] line: &str, #[case] seeds: Range<u64>) {
         let arguments = ["simulation", "run"].into_iter().chain(line.split(' '));
         let Command::Run(options) = Command::parse_from(arguments) else {

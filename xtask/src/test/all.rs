@@ -48,9 +48,7 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
         .iter()
         .filter(|tier| options.wants(**tier))
     {
-        if tier == Tier::E2e {
-            tiers.provide_needs(Guests::Memory)?;
-        }
+        tiers.provide_needs(tier)?;
         total += tiers.run(tier);
         let now = state_of_code()?;
         if now != state {

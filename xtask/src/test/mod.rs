@@ -1,8 +1,8 @@
 //! `cargo xtask test`: runs all tests in tiers, and prints the totals.
 //!
-//! The tiers with real API servers run one after another, because two cores are overloaded
-//! otherwise. They often wait, so unit tests run beside them. Lint and simulation take the CPU time
-//! that remains.
+//! Scenarios often wait, so other tiers run beside them: the unit tests from the start, and the API
+//! tests beside the real nodes. All scenarios at once would overload two cores. Lint and simulation
+//! take the CPU time that remains.
 
 mod all;
 mod journal;
@@ -37,7 +37,6 @@ use self::{
     summary::{Summary, TierResult},
     tiers::Tiers,
 };
-use crate::Guests;
 
 /// Runs the selected tiers. If a tier fails, the others still run.
 pub fn run(options: &Options, progress: Progress) -> Result<ExitCode> {
@@ -97,34 +96,51 @@ fn run_tiers(options: &Options, progress: &Progress) -> Result<Summary> {
         journal: None,
         progress,
     };
-    if options.wants(Tier::E2e) {
-        tiers.provide_needs(Guests::Memory)?;
+    for tier in [Tier::E2e, Tier::Node] {
+        if options.wants(tier) {
+            tiers.provide_needs(tier)?;
+        }
     }
     let build_time = progress.elapsed();
     let run_lane = |lane: &[Tier]| -> Vec<_> {
         let wanted = lane.iter().filter(|tier| options.wants(**tier));
         wanted.map(|&tier| run_tier(&tiers, tier)).collect()
     };
-    let results = thread::scope(|scope| {
-        let lanes = [
-            scope.spawn(|| run_lane(&[Tier::Unit])),
-            scope.spawn(|| run_lane(&[Tier::Api, Tier::E2e, Tier::Node])),
-        ];
-        let mut results = run_lane(&[Tier::Simulation, Tier::Lint]);
-        for lane in lanes {
-            results.extend(
-                lane.join()
-                    .unwrap_or_else(|cause| panic::resume_unwind(cause)),
-            );
-        }
+    let with_servers = || {
+        let mut results = run_lane(&[Tier::E2e]);
+        results.extend(beside(
+            || run_lane(&[Tier::Api]),
+            || run_lane(&[Tier::Node]),
+        ));
         results
-    });
+    };
+    let results = beside(
+        || run_lane(&[Tier::Simulation, Tier::Lint]),
+        || beside(|| run_lane(&[Tier::Unit]), with_servers),
+    );
     Ok(Summary {
         results,
         build_time,
         total_time: progress.elapsed(),
         is_quick,
         denies_skips: options.deny_skips,
+    })
+}
+
+/// Runs two lanes of tiers at the same time.
+fn beside(
+    first: impl FnOnce() -> Vec<TierResult>,
+    second: impl FnOnce() -> Vec<TierResult> + Send,
+) -> Vec<TierResult> {
+    thread::scope(|scope| {
+        let second = scope.spawn(second);
+        let mut results = first();
+        results.extend(
+            second
+                .join()
+                .unwrap_or_else(|cause| panic::resume_unwind(cause)),
+        );
+        results
     })
 }
 

@@ -33,7 +33,8 @@ pub struct Options {
     /// With --all, do not repeat what has passed with older code. The table names that commit
     #[arg(long, requires = "all")]
     pub keep_older: bool,
-    /// Run only one of the short scenarios of --soak. Consecutive numbers select them in turn
+    /// Run only one of the short scenarios of --soak, and a third of the simulation. Consecutive
+    /// numbers select them in turn
     #[arg(long, value_name = "NUMBER")]
     #[arg(conflicts_with_all = ["quick", "except_quick", "soak", "all", "filter", "tier"])]
     pub turn: Option<usize>,
@@ -64,7 +65,7 @@ impl Options {
     /// Returns whether any test of a tier runs.
     pub fn wants(&self, tier: Tier) -> bool {
         let has_tests = match tier {
-            _ if self.turn.is_some() => matches!(tier, Tier::E2e | Tier::Node),
+            _ if self.turn.is_some() => matches!(tier, Tier::Simulation | Tier::E2e | Tier::Node),
             Tier::Unit => self.has_quick_part(),
             Tier::Node => self.has_slow_part(),
             Tier::Simulation | Tier::Api => self.has_slow_part() || self.tier.contains(&tier),

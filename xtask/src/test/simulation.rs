@@ -40,6 +40,7 @@ pub fn parts() -> impl Iterator<Item = (u32, String)> {
 pub fn run(options: &Options, progress: &Progress) -> Result<Tally> {
     let mut simulation = build(options, progress)?;
     simulation.args(options.filter_arguments());
+    simulation.args(options.turn.map(|turn| format!("--turn={turn}")));
     if options.soak {
         simulation.arg(format!("--times={}", PARTS * TIMES_PER_PART));
     } else if !options.has_slow_part() {

@@ -36,8 +36,9 @@ use crate::{
     environment::{self, Build, Prepared},
 };
 
-/// Environments in which scenarios with memory guests run at the same time.
-const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2", "memory-3"];
+/// Environments in which scenarios with memory guests run at the same time. They mostly wait.
+/// `--soak` has busier ones, and leaves the last environment out.
+const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2", "memory-3", "memory-4"];
 /// The same for real nodes, which need more CPU time. Only `--soak` has enough scenarios for both,
 /// and each needs two cores.
 const NODE_ENVIRONMENTS: &[&str] = &["test-1", "test-2"];
@@ -67,7 +68,10 @@ impl Tiers<'_> {
             Tier::Unit => self.other_tests(tier, || self.unit()),
             Tier::Simulation => self.simulation(),
             Tier::Api => self.other_tests(tier, || self.api()),
-            Tier::E2e => self.scenarios(Guests::Memory, MEMORY_ENVIRONMENTS),
+            Tier::E2e => {
+                let count = MEMORY_ENVIRONMENTS.len() - usize::from(self.options.soak);
+                self.scenarios(Guests::Memory, &MEMORY_ENVIRONMENTS[..count])
+            }
             Tier::Node => match environment::sandbox_problem() {
                 Some(problem) => Ok(Tally::skipped("the node tier", &problem)),
                 None => self.node(),
@@ -142,8 +146,13 @@ impl Tiers<'_> {
         self.options.scenario_arguments().chain(finished).collect()
     }
 
-    /// Installs and builds what the selected scenarios with these guests need.
-    pub fn provide_needs(&self, guests: Guests) -> Result<()> {
+    /// Installs and builds what the selected scenarios of a tier need. No tier may run meanwhile.
+    pub fn provide_needs(&self, tier: Tier) -> Result<()> {
+        let guests = match tier {
+            Tier::E2e => Guests::Memory,
+            Tier::Node if environment::sandbox_problem().is_none() => Guests::Sandbox,
+            _ => return Ok(()),
+        };
         preparation::provide_needs(
             guests,
             self.prepared()?,
@@ -287,7 +296,6 @@ impl Tiers<'_> {
     }
 
     fn node(&self) -> Result<Tally> {
-        self.provide_needs(Guests::Sandbox)?;
         let has_cores = thread::available_parallelism().is_ok_and(|cores| cores.get() >= 4);
         let environments = &NODE_ENVIRONMENTS[..=usize::from(self.options.soak && has_cores)];
         let mut tally = self.scenarios(Guests::Sandbox, environments)?;
