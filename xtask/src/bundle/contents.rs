@@ -13,7 +13,7 @@ use xtask::{
     command, paths,
     providers::{BACKUP, DEFAULT_REGISTRY, INSTALLER, PLUGIN, PROVIDERS, Provider, RELEASED},
     repository::CLASS_FILE,
-    toolchain::{etcd, version_of},
+    toolchain::version_of,
 };
 
 use super::{images::Image, parts::NodeImage, upstream::Upstream};
@@ -221,15 +221,7 @@ impl Contents {
             .iter()
             .find(|image| image.short_name() == BACKUP.images[0].0);
         let image = image.context("no manifest names the add-on for backups")?;
-        for release in etcd::ALL {
-            let directory = format!("etcd/{}", etcd::minor(release)?);
-            fs::create_dir_all(self.root.join(&directory))?;
-            for (name, _) in etcd::PROGRAMS {
-                let path = format!("{directory}/{name}");
-                image.extract(&path, &self.root.join(&path))?;
-            }
-        }
-        Ok(())
+        image.extract_directory("etcd", &self.root)
     }
 
     /// Writes the index for the installer, and the bill of materials.

@@ -88,6 +88,36 @@ impl Image {
 
     /// Copies a program for x86-64 out of the last layer that has it.
     pub fn extract(&self, path: &str, target: &Path) -> Result<()> {
+        for layer in self.layers()? {
+            let mut tar = Command::new("tar");
+            tar.args(["--extract", "--to-stdout", "--file"])
+                .arg(layer)
+                .arg(path);
+            if tar
+                .stdout(fs::File::create(target)?)
+                .output()?
+                .status
+                .success()
+            {
+                return Ok(fs::set_permissions(target, Permissions::from_mode(0o755))?);
+            }
+        }
+        bail!("{} has no program /{path}", self.name)
+    }
+
+    /// Copies a directory of the last layer to the same path below `root`.
+    pub fn extract_directory(&self, path: &str, root: &Path) -> Result<()> {
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--no-same-owner", "--file"])
+            .args(self.layers()?.first())
+            .arg(path);
+        command::output(tar.current_dir(root))
+            .with_context(|| format!("{} has no directory /{path}", self.name))?;
+        Ok(())
+    }
+
+    /// Returns the files with the layers for x86-64, the last one first.
+    fn layers(&self) -> Result<Vec<PathBuf>> {
         let file = |descriptor: &Value| {
             self.directory.join(
                 descriptor["digest"]
@@ -106,21 +136,8 @@ impl Image {
                     .with_extension("manifest.json"),
             )?;
         }
-        for layer in manifest["layers"].as_array().into_iter().flatten().rev() {
-            let mut tar = Command::new("tar");
-            tar.args(["--extract", "--to-stdout", "--file"])
-                .arg(file(layer))
-                .arg(path);
-            if tar
-                .stdout(fs::File::create(target)?)
-                .output()?
-                .status
-                .success()
-            {
-                return Ok(fs::set_permissions(target, Permissions::from_mode(0o755))?);
-            }
-        }
-        bail!("{} has no program /{path}", self.name)
+        let layers = manifest["layers"].as_array().into_iter().flatten();
+        Ok(layers.rev().map(file).collect())
     }
 }
 

@@ -40,6 +40,13 @@ impl Architecture {
         self.target().starts_with(env::consts::ARCH)
     }
 
+    /// Returns the architecture of this machine.
+    pub fn native() -> Result<Self> {
+        let mut all = Self::value_variants().iter().copied();
+        all.find(|architecture| architecture.is_native())
+            .context("a release has no programs for this machine")
+    }
+
     /// Returns the name of the C compiler.
     pub fn compiler(self) -> &'static str {
         match self {
@@ -111,17 +118,19 @@ pub fn architectures(selected: &[Architecture]) -> Result<Vec<Architecture>> {
 /// They are always built together. How Cargo compiles a library depends on all selected programs,
 /// so another selection would give a provider another image.
 pub fn build_products(architecture: Architecture, progress: &Progress) -> Result<PathBuf> {
+    Ok(build(&products(), &["--release"], architecture, progress)?.join("release"))
+}
+
+/// Returns the names of the programs of the product.
+pub fn products() -> Vec<&'static str> {
     let mut names = providers::programs(RELEASED);
     names.push(INSTALLER);
-    Ok(build(&names, &["--release"], architecture, progress)?.join("release"))
+    names
 }
 
 /// Like [`build_products`], for the architecture of this machine.
 pub fn build_native_products(progress: &Progress) -> Result<PathBuf> {
-    let native = Architecture::value_variants()
-        .iter()
-        .find(|architecture| architecture.is_native());
-    let native = *native.context("a release has no programs for this machine")?;
+    let native = Architecture::native()?;
     native.require()?;
     build_products(native, progress)
 }

@@ -35,6 +35,24 @@ pub fn programs(
     Ok(programs)
 }
 
+/// Returns the programs that the tests have built, which suit the pinned Kubernetes.
+pub fn of_tests(progress: &Progress) -> Result<Vec<Program>> {
+    let directory = etcd::directory(etcd::PINNED, progress)?;
+    let mut programs = Vec::new();
+    for release in etcd::PINNED {
+        for (name, _) in etcd::PROGRAMS {
+            let path = format!("{}/{name}", etcd::minor(release)?);
+            programs.push(Program {
+                name: format!("etcd/{path}"),
+                version: release.version()?,
+                origin: Origin::Built,
+                file: directory.join(path),
+            });
+        }
+    }
+    Ok(programs)
+}
+
 fn build(
     release: &Module,
     architecture: Architecture,

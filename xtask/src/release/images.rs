@@ -1,6 +1,6 @@
 //! The images with the programs of this project.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::Result;
 use oci_image::{Compression, Image, Layer};
@@ -14,6 +14,8 @@ use crate::shipped::{Program, cyclonedx};
 pub struct Additions {
     certificates: String,
     etcd: Vec<(Architecture, Program)>,
+    /// Paths of the shared libraries that debug builds need.
+    pub libraries: BTreeSet<String>,
 }
 
 impl Additions {
@@ -26,10 +28,18 @@ impl Additions {
         let certificates = host::certificates(&options.ca, progress)?;
         let mut etcd = Vec::new();
         for &architecture in architectures.iter().filter(|_| has_backup) {
-            let programs = etcd::programs(options.etcd.as_deref(), architecture, progress)?;
+            let programs = if options.debug {
+                etcd::of_tests(progress)?
+            } else {
+                etcd::programs(options.etcd.as_deref(), architecture, progress)?
+            };
             etcd.extend(programs.into_iter().map(|program| (architecture, program)));
         }
-        Ok(Self { certificates, etcd })
+        Ok(Self {
+            certificates,
+            etcd,
+            libraries: BTreeSet::new(),
+        })
     }
 
     fn programs(&self, image: &str) -> &[(Architecture, Program)] {
@@ -74,6 +84,9 @@ pub fn assemble(
             .filter(|(built_for, _)| built_for == architecture)
         {
             layer = layer.file(&program.name, program.file.clone());
+        }
+        for library in &additions.libraries {
+            layer = layer.file(library.trim_start_matches('/'), library);
         }
         let config = json!({
             "User": "65532:65532",

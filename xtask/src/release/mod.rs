@@ -2,6 +2,7 @@
 
 pub mod binaries;
 pub mod checksums;
+mod debug;
 mod demo;
 mod etcd;
 mod host;
@@ -43,6 +44,8 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
     let output = path::absolute(options.output.clone().unwrap_or_else(paths::releases))?;
     let architectures = if options.manifests_only {
         Vec::new()
+    } else if options.debug {
+        vec![Architecture::native()?]
     } else {
         binaries::architectures(&options.architectures)?
     };
@@ -208,14 +211,20 @@ fn write_images(
     let checkout = paths::workspace();
     let lock = fs::read_to_string(checkout.join("Cargo.lock"))?;
     let has_backup = pending.iter().any(|pending| *pending.provider == BACKUP);
-    let additions = Additions::new(options, has_backup, architectures, progress)?;
+    let mut additions = Additions::new(options, has_backup, architectures, progress)?;
     let programs = pending.iter().flat_map(|pending| {
         let images = pending.provider.images.iter();
         images.map(|(name, _)| (*name, pending.version.as_str()))
     });
     let mut binaries = Vec::new();
     for &architecture in architectures {
-        let directory = binaries::build_products(architecture, progress)?;
+        let directory = if options.debug {
+            let directory = debug::build_products(progress)?;
+            additions.libraries = debug::libraries(&directory)?;
+            directory
+        } else {
+            binaries::build_products(architecture, progress)?
+        };
         // `basalt-backup export` runs where no management cluster is left.
         if has_backup {
             let program = BACKUP.images[0].0;

@@ -28,6 +28,11 @@ pub struct Options {
     /// Write only the manifests. They name digests only for the images that the directory has
     #[arg(long, conflicts_with = "architectures")]
     pub manifests_only: bool,
+    /// Take the debug builds of the tests, and the shared libraries of this machine. Such a release
+    /// is ready in minutes, and only for tests
+    #[arg(long, requires_all = ["output", "without_demo"])]
+    #[arg(conflicts_with_all = ["architectures", "manifests_only", "etcd", "sign_key"])]
+    pub debug: bool,
     /// Do not build the image of the internal load balancer, which needs mmdebstrap and Debian's
     /// packages
     #[arg(long)]

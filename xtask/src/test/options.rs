@@ -38,6 +38,9 @@ pub struct Options {
     #[arg(long, value_name = "NUMBER")]
     #[arg(conflicts_with_all = ["quick", "except_quick", "soak", "all", "filter", "tier"])]
     pub turn: Option<usize>,
+    /// Give the scenarios that install a release one with debug builds, which saves half an hour
+    #[arg(long, requires = "soak", conflicts_with = "all")]
+    pub debug_release: bool,
     /// Fail if a test is skipped because this host lacks a program or a privilege
     #[arg(long, env = "BASALT_DENY_SKIPS", value_parser = FalseyValueParser::new())]
     pub deny_skips: bool,

@@ -64,6 +64,7 @@ pub fn provide_needs(
     guests: Guests,
     prepared: &Prepared,
     selection: &[String],
+    options: &Options,
     progress: &Progress,
 ) -> Result<()> {
     let mut list = prepared.e2e();
@@ -104,6 +105,7 @@ pub fn provide_needs(
             }
             Need::ManagementImages => crate::add_ons::prepare_management(prepared, progress)?,
             Need::Arm64 => release::build_for_arm64(progress)?,
+            Need::Release if options.debug_release => release::build_debug(progress)?,
             Need::Release => release::build(progress)?,
             Need::NextKubernetes | Need::Minio => {}
             Need::NodeImage => qemu::prepare(prepared, image::NODE_IMAGE, progress)?,

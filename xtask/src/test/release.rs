@@ -20,20 +20,22 @@ use xtask::{
 use super::journal::state_of_code;
 use crate::version::COMPONENTS;
 
+const AMD64: &str = "--architectures=amd64";
+
 /// Builds the release that tests install. Cargo reuses its earlier builds.
 pub fn build(progress: &Progress) -> Result<()> {
-    build_with(&["--without-demo"], progress)
+    build_with(&[AMD64, "--without-demo"], progress)
+}
+
+/// Like [`build`], with the programs that the other tests run.
+pub fn build_debug(progress: &Progress) -> Result<()> {
+    build_with(&["--debug", "--without-demo"], progress)
 }
 
 fn build_with(options: &[&str], progress: &Progress) -> Result<()> {
     let stage = progress.stage("release");
     paths::remove_directory(&paths::test_release())?;
-    command::run(
-        release(&paths::test_release())
-            .arg("--architectures=amd64")
-            .args(options),
-        &stage,
-    )?;
+    command::run(release(&paths::test_release()).args(options), &stage)?;
     stage.done("");
     Ok(())
 }
@@ -158,11 +160,7 @@ pub fn is_reproducible(progress: &Progress) -> Result<()> {
     build(progress)?;
     let stage = progress.stage("release in another directory");
     let checkout = Checkout::new()?;
-    let options = [
-        "--architectures=amd64",
-        "--without-demo",
-        "--without-load-balancer",
-    ];
+    let options = [AMD64, "--without-demo", "--without-load-balancer"];
     for provider in RELEASED {
         command::run(
             checkout.release().arg(provider.directory).args(options),
@@ -194,14 +192,15 @@ pub fn demo_runs_alone(progress: &Progress) -> Result<()> {
         ln --symbolic "$(command -v dirname)" "$(command -v realpath)" path
         timeout 600 setpriv --reuid=65534 --regid=65534 --clear-groups \
             env --ignore-environment "PATH=$PWD/path" basalt-demo/demo"#;
-    build_with(&[], progress)?;
+    build_with(&[AMD64], progress)?;
     let stage = progress.stage("the unpacked demo");
     let directory = tempfile::tempdir()?;
     let mut demo = Command::new("unshare");
     demo.current_dir(&directory)
         .args(["--mount", "--net", "sh", "-ec", SCRIPT]);
     demo.arg(paths::test_release().join("basalt-demo-linux-amd64.tar.gz"));
-    let shown = command::run_for_output(demo.args([paths::cache(), paths::workspace()]), &stage)?;
+    // The workspace of CI is in the cache.
+    let shown = command::run_for_output(demo.args([paths::workspace(), paths::cache()]), &stage)?;
     ensure!(
         shown.matches(" Ready ").count() == 5,
         "the demo shows\n{shown}"

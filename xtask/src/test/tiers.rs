@@ -157,6 +157,7 @@ impl Tiers<'_> {
             guests,
             self.prepared()?,
             &self.selection(guests),
+            self.options,
             self.progress,
         )
     }
