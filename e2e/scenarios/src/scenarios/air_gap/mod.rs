@@ -12,7 +12,7 @@ use xtask::progress::Progress;
 use super::{
     class,
     hardening::{self, Issuer},
-    private_registry::Registry,
+    private_registry::{Login, Registry},
     user::User,
     workload,
 };
@@ -23,7 +23,8 @@ const UPGRADE_TIMEOUT: Duration = Duration::from_secs(1200);
 /// Creates a cluster of the ClusterClass, runs a workload, and upgrades the cluster.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let mut user = User::new(environment, shape, progress)?;
-    let registry = Registry::start(environment.network, &user.dir, progress).await?;
+    let registry =
+        Registry::start(environment.network, Login::Password, &user.dir, progress).await?;
     let issuer = Issuer::start(environment.network).await?;
     user.values = vec![
         ("registry.example.com", registry.tls.host().to_owned()),

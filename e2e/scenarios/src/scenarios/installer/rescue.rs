@@ -31,16 +31,18 @@ enum Case {
     LostKubeconfig,
     DeadLeader,
     PowerCut,
+    LostWorkers,
     LostQuorum,
     Rollback,
     LostEverything,
 }
 
-const CASES: [Case; 7] = [
+const CASES: [Case; 8] = [
     Case::Mistakes,
     Case::LostKubeconfig,
     Case::DeadLeader,
     Case::PowerCut,
+    Case::LostWorkers,
     Case::LostQuorum,
     Case::Rollback,
     Case::LostEverything,
@@ -67,6 +69,7 @@ async fn play(workstation: &Workstation<'_>, case: &Case) -> Result<()> {
         Case::LostKubeconfig => lost_kubeconfig(workstation).await,
         Case::DeadLeader => dead_leader(workstation).await,
         Case::PowerCut => power_cut(workstation).await,
+        Case::LostWorkers => lost_workers(workstation).await,
         Case::LostQuorum => lost_quorum(workstation).await,
         Case::Rollback => rollback(workstation).await,
         Case::LostEverything => lost_everything(workstation).await,
@@ -254,6 +257,18 @@ async fn power_cut(workstation: &Workstation<'_>) -> Result<()> {
     );
     workstation.run(RESCUE).await?;
     ensure!(workstation.vms().await? == before, "a VM was replaced");
+    Ok(())
+}
+
+/// No health check replaces so many machines at once.
+async fn lost_workers(workstation: &Workstation<'_>) -> Result<()> {
+    let control_plane = vms(workstation, "prod-cp", "id").await?;
+    delete_in_portal(workstation, &vms(workstation, "prod-worker", "name").await?).await?;
+    workstation.run(RESCUE).await?;
+    ensure!(
+        vms(workstation, "prod-cp", "id").await? == control_plane,
+        "a control plane VM was replaced"
+    );
     Ok(())
 }
 

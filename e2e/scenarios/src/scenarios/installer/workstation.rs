@@ -18,7 +18,7 @@ use xtask::{paths, progress::Progress};
 use super::{bundle, terminal::Terminal};
 use crate::scenarios::{
     manual,
-    private_registry::{self, Registry},
+    private_registry::{self, Login, Registry},
 };
 
 /// The simulator reads a directory for this address, and connects to nothing.
@@ -69,8 +69,8 @@ impl<'a> Workstation<'a> {
         chown(&share, Some(65532), Some(USER))?;
         fs::set_permissions(&share, Permissions::from_mode(0o775))?;
         fs::write(dir.join("login.sh"), include_str!("login.sh"))?;
-        let registry = Registry::start(network, &dir, progress).await?;
-        fs::write(home.join("registry-ca.crt"), &registry.tls.certificate)?;
+        let registry = Registry::start(network, Login::Token, &dir, progress).await?;
+        fs::write(home.join("registry-ca.crt"), &registry.authorities)?;
 
         let router = network.site_address();
         let [first, second] = network.prefix;
