@@ -39,32 +39,20 @@ impl Upstream<'_> {
         checksums: Option<&str>,
     ) -> Result<PathBuf> {
         let base = format!("github.com/{project}/releases/download/{version}");
-        self.file(&base, name, || {
-            if let Some(checksums) = checksums {
-                return self.text(&format!("{base}/{checksums}"));
-            }
-            let release = self.release(project, version)?;
-            let asset = release["assets"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .find(|asset| asset["name"] == name);
-            let digest = asset.and_then(|asset| asset["digest"].as_str()?.strip_prefix("sha256:"));
-            digest
-                .map(str::to_owned)
-                .with_context(|| format!("GitHub lists no digest of {name} in {project} {version}"))
+        self.file(&base, name, || match checksums {
+            Some(checksums) => self.text(&format!("{base}/{checksums}")),
+            None => self.digest(project, version, name),
         })
     }
 
-    /// Asks GitHub's API, which limits the calls of an address. So the cache keeps the answer.
-    fn release(&self, project: &str, version: &str) -> Result<Value> {
+    /// Asks GitHub's API, which limits the calls of an address. So the cache keeps the answer for
+    /// the other files of the release.
+    fn digest(&self, project: &str, version: &str, name: &str) -> Result<String> {
         let address = format!("api.github.com/repos/{project}/releases/tags/{version}");
         let file = self.cache.join(&address);
-        if let Some(kept) = fs::read_to_string(&file)
-            .ok()
-            .and_then(|text| text.parse().ok())
-        {
-            return Ok(kept);
+        let kept = fs::read_to_string(&file).unwrap_or_default();
+        if let Some(digest) = listed_digest(&kept, name) {
+            return Ok(digest);
         }
         let text = self.text(&address).context(
             "cannot read the digests; after the status 403 or 429, wait for an hour, because \
@@ -72,7 +60,8 @@ impl Upstream<'_> {
         )?;
         fs::create_dir_all(file.with_file_name(""))?;
         fs::write(file, &text)?;
-        Ok(text.parse()?)
+        listed_digest(&text, name)
+            .with_context(|| format!("GitHub lists no digest of {name} in {project} {version}"))
     }
 
     /// Downloads a file, unless the cache has it unchanged.
@@ -121,6 +110,14 @@ impl Upstream<'_> {
     }
 }
 
+fn listed_digest(release: &str, name: &str) -> Option<String> {
+    let release: Value = release.parse().ok()?;
+    let assets = release["assets"].as_array()?;
+    let asset = assets.iter().find(|asset| asset["name"] == name)?;
+    let digest = asset["digest"].as_str()?;
+    digest.strip_prefix("sha256:").map(str::to_owned)
+}
+
 /// Returns the file with the checksum of a download.
 pub fn checksum_file(download: &Path) -> PathBuf {
     format!("{}.sha256", download.display()).into()
@@ -132,7 +129,7 @@ mod tests {
     use crate::shipped::sha256;
 
     #[test]
-    fn asks_github_once_for_a_release() {
+    fn asks_github_only_until_it_has_listed_the_digest() {
         let directory = tempfile::tempdir().unwrap();
         let served = directory
             .path()
@@ -143,13 +140,16 @@ mod tests {
             mirror: Some(&mirror),
             progress: &Progress::default(),
         };
-        let error = upstream.release("a/b", "v1").unwrap_err();
-        assert!(error.to_string().contains("60 calls"));
+        let digest = || upstream.digest("a/b", "v1", "c");
+        assert!(digest().unwrap_err().to_string().contains("60 calls"));
         fs::create_dir_all(&served).unwrap();
         fs::write(served.join("v1"), r#"{"assets": []}"#).unwrap();
-        let first = upstream.release("a/b", "v1").unwrap();
+        assert!(digest().unwrap_err().to_string().contains("no digest of c"));
+        let complete = r#"{"assets": [{"name": "c", "digest": "sha256:12"}]}"#;
+        fs::write(served.join("v1"), complete).unwrap();
+        assert_eq!(digest().unwrap(), "12");
         fs::remove_dir_all(served).unwrap();
-        assert_eq!(upstream.release("a/b", "v1").unwrap(), first);
+        assert_eq!(digest().unwrap(), "12");
     }
 
     #[test]
