@@ -7,13 +7,13 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use xtask::{
     command, paths,
     providers::{BACKUP, DEFAULT_REGISTRY, INSTALLER, PLUGIN, PROVIDERS, Provider, RELEASED},
     repository::CLASS_FILE,
-    toolchain::version_of,
+    toolchain::{etcd, version_of},
 };
 
 use super::{images::Image, parts::NodeImage, upstream::Upstream};
@@ -221,7 +221,18 @@ impl Contents {
             .iter()
             .find(|image| image.short_name() == BACKUP.images[0].0);
         let image = image.context("no manifest names the add-on for backups")?;
-        image.extract_directory("etcd", &self.root)
+        image.extract_directory("etcd", &self.root)?;
+        for release in etcd::ALL {
+            for (name, _) in etcd::PROGRAMS {
+                let path = format!("etcd/{}/{name}", etcd::minor(release)?);
+                ensure!(
+                    self.root.join(&path).is_file(),
+                    "{} lacks /{path}; build the release again",
+                    image.name
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Writes the index for the installer, and the bill of materials.

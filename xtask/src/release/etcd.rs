@@ -35,11 +35,11 @@ pub fn programs(
     Ok(programs)
 }
 
-/// Returns the programs that the tests have built, which suit the pinned Kubernetes.
+/// Returns the same programs as the tests build them.
 pub fn of_tests(progress: &Progress) -> Result<Vec<Program>> {
-    let directory = etcd::directory(etcd::PINNED, progress)?;
+    let directory = etcd::directory(etcd::ALL, progress)?;
     let mut programs = Vec::new();
-    for release in etcd::PINNED {
+    for release in etcd::ALL {
         for (name, _) in etcd::PROGRAMS {
             let path = format!("{}/{name}", etcd::minor(release)?);
             programs.push(Program {
