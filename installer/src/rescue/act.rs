@@ -117,9 +117,6 @@ impl Steps<'_> {
 
     /// Returns when a cluster that is being repaired answers.
     async fn until_repaired(&self) {
-        if self.plan.snapshot.is_some() {
-            return std::future::pending().await;
-        }
         while Kubernetes::own(self.installation).await.is_err() {
             tokio::time::sleep(waiting::INTERVAL).await;
         }
@@ -220,7 +217,7 @@ impl Steps<'_> {
         let work = restore::run(&temporary, &self.plan, before_confirmation);
         let outcome = tokio::select! {
             outcome = processes.while_running(work) => outcome?,
-            () = self.until_repaired() => Outcome::Done,
+            () = self.until_repaired(), if self.plan.snapshot.is_none() => Outcome::Done,
         };
         let Outcome::Refused(cause) = outcome else {
             return Ok(());

@@ -96,8 +96,9 @@ pub(super) async fn delete(
     session: &Session,
     medium: &Permit<'_, Medium>,
 ) -> Result<(), MachineError> {
-    let file = session.media_directory.join(&medium.object().name);
-    let deleted = run(session, move |_| {
+    let name = medium.object().name.clone();
+    let deleted = run(session, move |directory| {
+        let file = directory.join(name);
         // Without a share, the directory can be a read-only volume, which also refuses to delete
         // missing files.
         let exists = |file: &PathBuf| !matches!(file.try_exists(), Ok(false));
