@@ -16,11 +16,14 @@ const IMAGES: [(&str, &str); 4] = [
     ("kube-network-policies", "/bin/netpol"),
 ];
 
+/// The user of upstream's images for a management cluster.
+const NOT_ROOT: &str = "65532";
+
 /// Builds the missing programs, and adds their images to the registry of the guests.
 pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
     for (name, path) in IMAGES {
         let program = toolchain::program("add-ons", name, Build::Debug, progress)?;
-        add(prepared, name, path, &program)?;
+        add(prepared, name, &[path], "", &program)?;
     }
     // The scripts that create and delete a volume use only these programs.
     let programs = [
@@ -35,23 +38,36 @@ pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
 /// Does the same for the images of other projects that a management cluster runs.
 pub fn prepare_management(prepared: &Prepared, progress: &Progress) -> Result<()> {
     let cert_manager = toolchain::program("cert-manager", "cert-manager", Build::Debug, progress)?;
-    add(
-        prepared,
-        "cert-manager-controller",
-        "/controller",
-        &cert_manager,
-    )?;
+    for role in ["controller", "cainjector", "webhook", "acmesolver"] {
+        let name = format!("cert-manager-{role}");
+        add(
+            prepared,
+            &name,
+            &["/cert-manager", role],
+            NOT_ROOT,
+            &cert_manager,
+        )?;
+    }
+    let core = prepared.tool("capi-manager");
     add(
         prepared,
         "cluster-api-controller",
-        "/manager",
-        &prepared.tool("capi-manager"),
+        &["/manager"],
+        NOT_ROOT,
+        &core,
     )
 }
 
-fn add(prepared: &Prepared, name: &str, path: &str, program: &Path) -> Result<()> {
+/// Adds an image with one program. The entry point begins with its path there.
+fn add(
+    prepared: &Prepared,
+    name: &str,
+    entry_point: &[&str],
+    user: &str,
+    program: &Path,
+) -> Result<()> {
     let mut add = prepared.add_image(name);
-    add.arg(format!("--file={path}={}", program.display()));
-    add.arg(format!("--config={}", json!({"Entrypoint": [path]})));
-    command::output(&mut add).map(drop)
+    add.arg(format!("--file={}={}", entry_point[0], program.display()));
+    let config = json!({"Entrypoint": entry_point, "User": user});
+    command::output(add.arg(format!("--config={config}"))).map(drop)
 }

@@ -37,11 +37,13 @@ pub enum Need {
     KubernetesTests,
     /// The programs of earlier releases.
     EarlierReleases,
+    /// The installer of the first release that has one.
+    FirstInstaller,
     /// The images and packages of `cargo xtask release`.
     Release,
     /// The providers and the plugin of a release for arm64, and an emulator.
     Arm64,
-    /// The images of core Cluster API and of cert-manager.
+    /// The images of core Cluster API and of cert-manager, and Helm for the latter's manifest.
     ManagementImages,
     /// Guest images with the newest minor version of Kubernetes.
     NextKubernetes,
@@ -62,6 +64,7 @@ impl Need {
             Self::Registry => Some("skopeo"),
             Self::Backup => Some("age"),
             Self::Minio => Some("minio"),
+            Self::ManagementImages => Some("helm"),
             _ => None,
         }
     }

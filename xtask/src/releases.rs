@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     command, paths,
     progress::Progress,
-    providers::{self, Provider, RELEASED},
+    providers::{self, INSTALLER, Provider, RELEASED},
 };
 
 /// The list, in the root of a checkout.
@@ -46,6 +46,17 @@ pub fn earlier() -> Result<Vec<Release>> {
         }
     }
     Ok(earlier)
+}
+
+/// Returns the installer of the first release that has one. Builds it if it is not in the cache.
+pub fn first_installer(progress: &Progress) -> Result<PathBuf> {
+    let release = list(&paths::workspace())?
+        .into_iter()
+        .find(|release| release.versions.contains_key("installer"))
+        .context("no release has an installer")?;
+    let directory = release.source().join("installer-bin");
+    release.build_into(&directory, &[INSTALLER], progress)?;
+    Ok(directory.join(INSTALLER))
 }
 
 impl Release {
@@ -95,9 +106,14 @@ impl Release {
         self.source().join("bin")
     }
 
-    /// Builds the programs, unless they are in the cache.
+    /// Builds the programs of the providers, unless they are in the cache.
     pub fn build(&self, progress: &Progress) -> Result<()> {
-        if self.binaries().is_dir() {
+        let programs = providers::programs(self.providers().map(|(provider, _)| provider));
+        self.build_into(&self.binaries(), &programs, progress)
+    }
+
+    fn build_into(&self, directory: &Path, programs: &[&str], progress: &Progress) -> Result<()> {
+        if directory.is_dir() {
             return Ok(());
         }
         let stage = progress.stage(format!("release {}", self.name()));
@@ -109,7 +125,6 @@ impl Release {
         command::git(&workspace, &["archive", &output, &self.commit])?;
         tar::Archive::new(archive.reopen()?).unpack(&source)?;
 
-        let programs = providers::programs(self.providers().map(|(provider, _)| provider));
         let target = source.join("target");
         let mut cargo = command::cargo();
         cargo
@@ -127,7 +142,7 @@ impl Release {
         for name in programs {
             fs::copy(target.join("debug").join(name), kept.join(name))?;
         }
-        fs::rename(kept, self.binaries())?;
+        fs::rename(kept, directory)?;
         fs::remove_dir_all(target)?;
         stage.done("");
         Ok(())

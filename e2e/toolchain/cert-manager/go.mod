@@ -1,9 +1,11 @@
-module basalt.example/toolchain/cert-manager
+// Only a module below the path of cert-manager may import its webhook.
+module github.com/cert-manager/cert-manager/basalt-toolchain
 
 go 1.26.0
 
 require (
 	github.com/cert-manager/cert-manager v1.21.1
+	github.com/spf13/pflag v1.0.10
 	k8s.io/apiextensions-apiserver v0.36.8
 	k8s.io/client-go v0.36.8
 	k8s.io/klog/v2 v2.140.0
@@ -69,7 +71,6 @@ require (
 	github.com/prometheus/common v0.67.5 // indirect
 	github.com/prometheus/procfs v0.19.2 // indirect
 	github.com/spf13/cobra v1.10.2 // indirect
-	github.com/spf13/pflag v1.0.10 // indirect
 	github.com/x448/float16 v0.8.4 // indirect
 	go.etcd.io/etcd/api/v3 v3.6.17 // indirect
 	go.etcd.io/etcd/client/pkg/v3 v3.6.17 // indirect

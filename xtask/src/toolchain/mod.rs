@@ -219,7 +219,7 @@ const FLUX: Module = Module {
     ..IGNITION
 };
 
-/// cert-manager's controllers behind a small `main`. Bundles have the release of this version.
+/// cert-manager behind a small `main`. Bundles have the release of this version.
 const CERT_MANAGER: Module = Module {
     folder: "cert-manager",
     versioned_by: "github.com/cert-manager/cert-manager",

@@ -32,6 +32,7 @@ mod lifecycle;
 mod lost_quorum;
 mod machine_pool;
 mod manual;
+mod minio;
 mod mistakes;
 mod neighbours;
 mod network_policy;

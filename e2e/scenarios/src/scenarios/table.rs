@@ -647,6 +647,12 @@ pub const SCENARIOS: &[Scenario] = &[
         },
     },
     Scenario {
+        name: "installer: the first installation lasts through a rotation and an upgrade",
+        clusters: &[],
+        variants: &[installer::YEARS],
+        function: |context| Box::pin(installer::years::run(context.environment, context.progress)),
+    },
+    Scenario {
         name: "neighbours: Prometheus evaluates the alerts and the dashboard",
         clusters: &[Cluster {
             index: 89,

@@ -119,10 +119,11 @@ impl ImageDir {
         self.path.join("root")
     }
 
-    /// Returns the programs above the root file system for a VM template whose name ends with
-    /// another version.
+    /// Returns the programs above the root file system for a VM template whose name has another
+    /// version.
     pub fn kubernetes(&self, template: &str) -> Option<PathBuf> {
-        let (_, version) = template.rsplit_once("-v")?;
+        let (_, ending) = template.rsplit_once("-v")?;
+        let version = ending.split('-').next()?;
         Some(self.path.join(format!("kubernetes/v{version}"))).filter(|dir| dir.is_dir())
     }
 

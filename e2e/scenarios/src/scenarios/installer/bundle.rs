@@ -17,31 +17,61 @@ use crypto::pki::sha256;
 use environment::{
     Environment,
     process::{self, Process, path_flag},
+    versions,
 };
 use serde_json::json;
 use tokio::{net::TcpListener, process::Command, task::JoinSet};
 use xtask::{
     paths,
     progress::Progress,
-    toolchain::{source_of, version_of},
+    toolchain::{self, source_of, version_of},
 };
 
 use crate::scenarios::internet;
+
+/// A release of Kubernetes, and the directory with its programs.
+pub struct Kubernetes {
+    pub version: String,
+    pub programs: PathBuf,
+}
+
+impl Kubernetes {
+    pub fn pinned(environment: &Environment) -> Result<Self> {
+        Ok(Self {
+            version: versions::pinned()?,
+            programs: environment.toolchain.clone(),
+        })
+    }
+
+    pub fn next(progress: &Progress) -> Result<Self> {
+        Ok(Self {
+            version: versions::next_minor()?,
+            programs: toolchain::next_kubernetes(progress)?,
+        })
+    }
+
+    /// By the end of this name, the site runs the VM template as a sandbox.
+    pub fn vm_template(&self) -> String {
+        format!("basalt-node-{}-sandbox", self.version)
+    }
+}
 
 /// Returns the archive. The scenarios of an environment share it.
 pub async fn build(
     environment: &Environment,
     command: &str,
+    kubernetes: &Kubernetes,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    let dir = environment.dir.join("bundle");
+    let name = format!("bundle-{}", kubernetes.version);
+    let dir = environment.dir.join(name);
     let archive = dir.join("basalt-bundle.tar.gz");
     if archive.exists() {
         return Ok(archive);
     }
     let stage = progress.stage("cargo xtask bundle");
     let served = dir.join("internet");
-    publish(environment, &served).await?;
+    publish(environment, kubernetes, &served).await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let mirror = format!("--download-from=http://{}", listener.local_addr()?);
     let read = move |uri: Uri| {
@@ -66,7 +96,7 @@ pub async fn build(
     xtask.args([
         mirror,
         path_flag("release", paths::test_release()),
-        path_flag("node-image", node_image(&dir)?),
+        path_flag("node-image", node_image(&kubernetes.vm_template(), &dir)?),
         path_flag("output", &dir),
     ]);
     // skopeo finds its settings by the home directory, but so does Cargo.
@@ -84,7 +114,7 @@ pub async fn build(
     Ok(archive)
 }
 
-async fn publish(environment: &Environment, root: &Path) -> Result<()> {
+async fn publish(environment: &Environment, kubernetes: &Kubernetes, root: &Path) -> Result<()> {
     let program = |name: &str| environment.toolchain.join(name);
     let write = |path: String, content: &[u8]| {
         fs::create_dir_all(root.join(&path).with_file_name(""))?;
@@ -98,13 +128,14 @@ async fn publish(environment: &Environment, root: &Path) -> Result<()> {
     ] {
         let path = format!(
             "dl.k8s.io/release/{}/bin/linux/amd64/{name}",
-            version_of("kubernetes")?
+            kubernetes.version
         );
+        let file = kubernetes.programs.join(name);
         write(
             format!("{path}.sha256"),
-            sha256(&fs::read(program(name))?).as_bytes(),
+            sha256(&fs::read(&file)?).as_bytes(),
         )?;
-        symlink(program(name), root.join(path))?;
+        symlink(file, root.join(path))?;
     }
 
     let version = version_of("etcd")?;
@@ -149,35 +180,30 @@ async fn publish(environment: &Environment, root: &Path) -> Result<()> {
     on_github(
         "cert-manager",
         "cert-manager",
-        &[("cert-manager.yaml", cert_manager()?.into_bytes())],
+        &[("cert-manager.yaml", cert_manager().await?.into_bytes())],
     )
 }
 
-fn cert_manager() -> Result<String> {
-    let mut documents =
-        vec![include_str!("cert-manager.yaml").replace("VERSION", &version_of("cert-manager")?)];
+/// Renders the chart of cert-manager as its release does.
+async fn cert_manager() -> Result<String> {
     let source = source_of("cert-manager")?;
-    for kind in [
-        "certificates",
-        "issuers",
-        "certificaterequests",
-        "clusterissuers",
-    ] {
-        documents.push(fs::read_to_string(
-            source.join(format!("deploy/crds/cert-manager.io_{kind}.yaml")),
-        )?);
-    }
-    Ok(documents.join("\n---\n"))
+    let mut helm = Command::new("helm");
+    helm.args(["template", "cert-manager", "--namespace=cert-manager"])
+        .arg(source.join("deploy/charts/cert-manager"))
+        .arg(format!("--kube-version={}", versions::pinned()?))
+        .arg("--set=crds.enabled=true,creator=static,startupapicheck.enabled=false");
+    let rendered = process::output(&mut helm, None).await?;
+    let namespace = fs::read_to_string(source.join("deploy/manifests/namespace.yaml"))?;
+    Ok(namespace + &rendered.replace("v0.0.0", &version_of("cert-manager")?))
 }
 
-/// Writes a package with an empty disk. By the end of its name, the site runs it as a sandbox.
-fn node_image(dir: &Path) -> Result<PathBuf> {
-    let name = format!("basalt-node-{}-sandbox", version_of("kubernetes")?);
+/// Writes a package with an empty disk.
+fn node_image(name: &str, dir: &Path) -> Result<PathBuf> {
     let mut footer = [0; 512];
     footer[..8].copy_from_slice(b"conectix");
     footer[63] = 2; // A disk of fixed size.
     let descriptor = fs::read_to_string(paths::workspace().join("infra-dcs/image/template.ovf"))?
-        .replace("@NAME@", &name)
+        .replace("@NAME@", name)
         .replace("@FILE@", &format!("{name}-vda.vhd"))
         .replace("@FILE_BYTES@", "512")
         .replace("@DISK_GIB@", "20");

@@ -9,13 +9,12 @@ use xtask::progress::Progress;
 
 use super::{
     planted,
+    steps::{DOWN, UP},
     terminal::Terminal,
     workstation::{USER, Workstation, ensure_no_processes},
 };
 
 const INIT: &str = "basalt-bundle/basalt-install init prod --control-plane 1 --workers 1";
-pub const UP: &str = "basalt-bundle/basalt-install up prod";
-const DOWN: &str = "basalt-bundle/basalt-install down prod";
 /// Lines of clusterctl when the target lacks objects, and when the source does.
 const HALF_COPIED: &str = "Creating Machine=";
 const HALF_DELETED: &str = "Deleting Machine=";

@@ -6,8 +6,11 @@ pub mod first_cluster;
 pub mod kills;
 mod planted;
 pub mod rescue;
+mod share;
+mod steps;
 mod terminal;
 mod workstation;
+pub mod years;
 
 use xtask::needs::Need;
 
@@ -19,4 +22,14 @@ pub const VARIANT: Variant = Variant::sandbox(When::Soak).needing(&[
     Need::Registry,
     Need::Release,
     Need::ManagementImages,
+]);
+
+pub const YEARS: Variant = VARIANT.needing(&[
+    Need::AddOns,
+    Need::Registry,
+    Need::Release,
+    Need::ManagementImages,
+    Need::FirstInstaller,
+    Need::Minio,
+    Need::NextKubernetes,
 ]);

@@ -1,29 +1,23 @@
 //! One installation of 3 + 2, which also manages the cluster `shop`, meets one loss after another.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::{fs, time::Instant};
 
 use anyhow::{Result, ensure};
-use environment::{Environment, wait};
-use reqwest::Method;
+use environment::Environment;
 use serde_json::json;
 use xtask::progress::Progress;
 
 use super::{
-    kills::{UP, kill_at},
+    kills::kill_at,
+    steps::{
+        DOWN, RESCUE, UP, change_after_snapshot, check_restored, delete_in_portal, set_label,
+        shell, vms,
+    },
     workstation::{Workstation, ensure_no_processes},
 };
-use crate::scenarios::{
-    manual,
-    outages::{in_portal, text},
-    seeds,
-};
+use crate::scenarios::{manual, outages::in_portal, seeds};
 
 const SUBNET: u8 = 253;
-const RESCUE: &str = "basalt-bundle/basalt-install rescue prod";
-const TIMEOUT: Duration = Duration::from_secs(420);
 
 #[derive(Debug)]
 enum Case {
@@ -84,34 +78,6 @@ async fn play(workstation: &Workstation<'_>, case: &Case) -> Result<()> {
         );
     }
     stage.done("");
-    Ok(())
-}
-
-async fn shell(workstation: &Workstation<'_>, commands: &str) -> Result<String> {
-    workstation.run(&format!(". prod/env\n{commands}")).await
-}
-
-/// Returns a field of the VMs whose names begin with a text.
-async fn vms(workstation: &Workstation<'_>, prefix: &str, field: &str) -> Result<Vec<String>> {
-    let own = workstation.vms().await?;
-    let all = workstation.environment.site.control("vms").await?;
-    let mut found = Vec::new();
-    for vm in all.as_array().into_iter().flatten() {
-        if text(vm, "name")?.starts_with(prefix) && own.iter().any(|id| vm["id"] == *id) {
-            found.push(text(vm, field)?.to_owned());
-        }
-    }
-    Ok(found)
-}
-
-async fn delete_in_portal(workstation: &Workstation<'_>, names: &[String]) -> Result<()> {
-    for name in names {
-        workstation
-            .environment
-            .site
-            .request(Method::DELETE, &format!("vms/{name}"), &json!({}))
-            .await?;
-    }
     Ok(())
 }
 
@@ -178,7 +144,7 @@ async fn lost_kubeconfig(workstation: &Workstation<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Switches the node of core's leader off.
+/// Switches the node of core's leader off, while the registry does not answer.
 async fn dead_leader(workstation: &Workstation<'_>) -> Result<()> {
     let get = async |what: &str, field: &str| {
         workstation
@@ -194,6 +160,7 @@ async fn dead_leader(workstation: &Workstation<'_>) -> Result<()> {
     .await?;
     let (pod, _) = holder.split_once('_').unwrap_or_default();
     let node = get(&format!("pod/{pod}"), ".spec.nodeName").await?;
+    workstation.registry.stop().await?;
     let died = Instant::now();
     in_portal(workstation.environment, "power-off", &[node]).await?;
     set_label(workstation, true).await?;
@@ -201,39 +168,9 @@ async fn dead_leader(workstation: &Workstation<'_>) -> Result<()> {
     workstation.progress.line(format!(
         "An edit has reached the Machines after {seconds} s."
     ));
+    workstation.registry.resume().await?;
     workstation.run(RESCUE).await?;
     set_label(workstation, false).await
-}
-
-/// Adds a label of the control plane to the file or removes it, and waits for the Machines. That
-/// needs the webhooks of all providers.
-async fn set_label(workstation: &Workstation<'_>, is_set: bool) -> Result<()> {
-    const GROUP: &str = "    controlPlane:\n";
-    const LABEL: &str = "      metadata: {labels: {edited: once}}\n";
-    let path = workstation.home.join("prod/cluster.yaml");
-    let mut file = fs::read_to_string(&path)?.replace(LABEL, "");
-    if is_set {
-        file = file.replace(GROUP, &[GROUP, LABEL].concat());
-    }
-    fs::write(&path, file)?;
-    wait::until_ok(TIMEOUT, async || {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        workstation
-            .kubectl(&format!(
-                "apply --request-timeout=15s --filename={}",
-                path.display()
-            ))
-            .await?;
-        let labelled = workstation
-            .kubectl("get machines --selector=edited --output=name")
-            .await?;
-        ensure!(
-            labelled.is_empty() != is_set,
-            "the label is on [{labelled}]"
-        );
-        Ok(())
-    })
-    .await
 }
 
 async fn power_cut(workstation: &Workstation<'_>) -> Result<()> {
@@ -288,51 +225,6 @@ async fn lost_quorum(workstation: &Workstation<'_>) -> Result<()> {
         .map(drop)
 }
 
-/// Takes a snapshot, and then changes both clusters: `shop` is created, or else gets a worker.
-/// Returns the IDs of its VMs.
-async fn change_after_snapshot(workstation: &Workstation<'_>) -> Result<Vec<String>> {
-    set_label(workstation, true).await?;
-    let [first, second] = workstation.environment.network.prefix;
-    let subnet = format!("{first}.{second}.{SUBNET}");
-    let change = if workstation.home.join("shop.yaml").exists() {
-        "sed --in-place 's/replicas: 0/replicas: 1/' shop.yaml".to_owned()
-    } else {
-        format!(
-            "kubectl basalt namespace shop
-             kubectl basalt new shop -n shop --like default/prod --control-plane 1 --workers 0 \
-             --endpoint {subnet}.30 --control-plane-addresses {subnet}.31-32 \
-             --worker-addresses {subnet}.41-42"
-        )
-    };
-    let commands = format!(
-        "kubectl basalt backup prod
-         kubectl create configmap after-snapshot
-         {change}
-         kubectl apply -n shop --filename shop.yaml
-         kubectl basalt why shop -n shop --watch
-         kubectl basalt backup shop -n shop"
-    );
-    shell(workstation, &commands).await?;
-    vms(workstation, "shop-", "id").await
-}
-
-async fn check_restored(workstation: &Workstation<'_>, shop: &[String]) -> Result<()> {
-    let later = workstation
-        .kubectl("get configmap after-snapshot --ignore-not-found")
-        .await?;
-    ensure!(later.is_empty(), "the data is not that of the snapshot");
-    let commands = "kubectl wait cluster shop -n shop --for condition=Available --timeout 5m
-        kubectl basalt why shop -n shop --watch
-        kubectl basalt backup shop -n shop
-        kubectl basalt orphans --all-namespaces";
-    shell(workstation, commands).await?;
-    ensure!(
-        vms(workstation, "shop-", "id").await? == shop,
-        "shop has other VMs"
-    );
-    set_label(workstation, false).await
-}
-
 async fn rollback(workstation: &Workstation<'_>) -> Result<()> {
     let shop = change_after_snapshot(workstation).await?;
     let workers = vms(workstation, "prod-worker", "id").await?;
@@ -375,7 +267,6 @@ async fn lost_everything(workstation: &Workstation<'_>) -> Result<()> {
 }
 
 async fn give_up(workstation: &Workstation<'_>) -> Result<()> {
-    const DOWN: &str = "basalt-bundle/basalt-install down prod";
     let shop = vms(workstation, "shop-", "name").await?;
     in_portal(
         workstation.environment,

@@ -15,14 +15,18 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{paths, progress::Progress};
 
-use super::{bundle, terminal::Terminal};
+use super::{
+    bundle::{self, Kubernetes},
+    terminal::Terminal,
+};
 use crate::scenarios::{
-    manual,
+    manual, minio,
     private_registry::{self, Login, Registry},
 };
 
 /// The simulator reads a directory for this address, and connects to nothing.
 pub const SHARE: &str = "nas.invalid:/export/basalt";
+pub const ARCHIVE: &str = "basalt-bundle.tar.gz";
 const NODE_IMAGE: &str = "basalt-node-";
 /// The user, whom no pod has.
 pub const USER: u32 = 4242;
@@ -43,11 +47,13 @@ pub struct Workstation<'a> {
     pub home: PathBuf,
     /// `docs/first-cluster.md`, with the addresses of the simulated site.
     pub page: String,
+    /// The start of the addresses of its clusters, such as `10.77.251.`.
+    pub prefix: String,
     dir: PathBuf,
     dialogue: String,
     terminals: Cell<u32>,
     before: BTreeSet<String>,
-    _registry: Registry,
+    pub registry: Registry,
 }
 
 impl<'a> Workstation<'a> {
@@ -90,25 +96,21 @@ impl<'a> Workstation<'a> {
             &fs::read_to_string(paths::workspace().join("docs/first-cluster.md"))?,
             &values,
         );
-        let (_, build) = manual::blocks(&page)
-            .next()
-            .context("the page has no commands")?;
-        fs::hard_link(
-            bundle::build(environment, build, progress).await?,
-            home.join("basalt-bundle.tar.gz"),
-        )?;
         let dialogue = format!(
             "Password of basalt at the site: {0}\n\
              Password of pusher at the registry: {1}\n\
              Password of puller at the registry: {1}\n\
+             Password of {2} at the S3 server: {3}\n\
              At least 2 addresses for the control plane, as FIRST-LAST: {prefix}11-12\n\
              At least 2 addresses for the workers, as FIRST-LAST: {prefix}21-22\n\
              Type the name of the cluster to continue: prod\n{page}",
             manual::PASSWORD,
             private_registry::PASSWORD,
+            minio::USER,
+            minio::PASSWORD,
         );
         let before = site_objects(environment).await?;
-        Ok(Self {
+        let workstation = Self {
             environment,
             progress,
             home,
@@ -117,8 +119,22 @@ impl<'a> Workstation<'a> {
             dialogue,
             terminals: Cell::new(0),
             before,
-            _registry: registry,
-        })
+            registry,
+            prefix,
+        };
+        workstation
+            .receive_bundle(&Kubernetes::pinned(environment)?)
+            .await?;
+        Ok(workstation)
+    }
+
+    /// Builds a bundle with the first command of the page, and puts its archive here.
+    pub async fn receive_bundle(&self, kubernetes: &Kubernetes) -> Result<()> {
+        let (_, command) = manual::blocks(&self.page)
+            .next()
+            .context("the page has no commands")?;
+        let built = bundle::build(self.environment, command, kubernetes, self.progress).await?;
+        Ok(fs::hard_link(built, self.home.join(ARCHIVE))?)
     }
 
     pub fn start(&self, commands: &str) -> Result<Terminal<'_>> {
@@ -238,7 +254,7 @@ pub async fn ensure_no_processes() -> Result<()> {
 /// Lists VMs, volumes, rules and boot media. What `down` keeps is left out.
 async fn site_objects(environment: &Environment) -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
-    let mut template = None;
+    let mut templates = Vec::new();
     for kind in ["vms", "volumes", "rules"] {
         for object in environment
             .site
@@ -251,11 +267,8 @@ async fn site_objects(environment: &Environment) -> Result<BTreeSet<String>> {
             let name = object["name"].as_str().unwrap_or_default();
             let id = object["id"].as_str().unwrap_or(name);
             if name.starts_with(NODE_IMAGE) && name.ends_with("-sandbox") {
-                template = Some(id.to_owned());
-            } else if !template
-                .as_ref()
-                .is_some_and(|template| name.starts_with(template))
-            {
+                templates.push(id.to_owned());
+            } else if !templates.iter().any(|template| name.starts_with(template)) {
                 found.insert(format!("{kind} {id}"));
             }
         }

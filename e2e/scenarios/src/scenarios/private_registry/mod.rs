@@ -9,8 +9,13 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Result;
-use environment::{mirror::Mirror, network::Network, process::Process, wait};
+use anyhow::{Context, Result};
+use environment::{
+    mirror::Mirror,
+    network::Network,
+    process::{self, Process},
+    wait,
+};
 use reqwest::StatusCode;
 use serde_json::json;
 use tokio::process::Command;
@@ -36,7 +41,7 @@ pub struct Registry {
     /// The authorities of the registry, and of the issuer of its tokens.
     pub authorities: String,
     _issuer: Option<Issuer>,
-    _process: Process,
+    process: Process,
 }
 
 impl Registry {
@@ -108,7 +113,23 @@ impl Registry {
             tls,
             authorities,
             _issuer: issuer,
-            _process: process,
+            process,
         })
+    }
+
+    /// Leaves all requests without a response, until [`Self::resume`].
+    pub async fn stop(&self) -> Result<()> {
+        self.signal("-STOP").await
+    }
+
+    pub async fn resume(&self) -> Result<()> {
+        self.signal("-CONT").await
+    }
+
+    async fn signal(&self, signal: &str) -> Result<()> {
+        let pid = self.process.pid().context("the registry has ended")?;
+        let mut kill = Command::new("kill");
+        kill.arg(signal).arg(pid.to_string());
+        process::output(&mut kill, None).await.map(drop)
     }
 }

@@ -28,7 +28,7 @@ use self::{
     control_plane::{control_plane_vms, etcdctl, lose_vms},
     data::{expect, newest_snapshot, write},
 };
-use super::{clusterctl, idle, lost_quorum, nodes, qemu::emulate, user::User, workload};
+use super::{clusterctl, idle, lost_quorum, minio, nodes, qemu::emulate, user::User, workload};
 use crate::{effects::BACKUP_EFFECTS, invariants};
 
 pub use self::{obstacles::with_obstacles, rehearsal::rehearse};
@@ -326,28 +326,13 @@ pub async fn in_pod(
 }
 
 fn start_minio(environment: &Environment, user: &mut User<'_>) -> Result<Process> {
-    // Pods reach this address, which exists only in the network namespace of the environment.
-    let address = format!("{}:9000", environment.network.site_address());
-    let data = environment.dir.join("minio");
-    fs::create_dir_all(data.join("backups"))?;
-    let mut minio = Command::new("minio");
-    minio
-        .args(["server", "--quiet", "--address", &address])
-        .arg(&data)
-        .env("HOME", &environment.dir);
-    minio.envs([
-        ("MINIO_ROOT_USER", "tester"),
-        ("MINIO_ROOT_PASSWORD", "canary-of-the-store"),
+    let address = minio::address(environment);
+    user.values.extend([
+        ("https://s3.example.com", format!("http://{address}")),
+        ("=ID", format!("={}", minio::USER)),
+        ("=SECRET", format!("={}", minio::PASSWORD)),
     ]);
-    minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
-    let values = [
-        ("https://s3.example.com", &*format!("http://{address}")),
-        ("=ID", "=tester"),
-        ("=SECRET", "=canary-of-the-store"),
-    ]
-    .map(|(text, value)| (text, value.to_owned()));
-    user.values.extend(values);
-    Process::start("minio", &mut minio, environment.logs())
+    minio::start(environment)
 }
 
 /// Raises a counter through the first member until the other VMs are lost. Returns the last value

@@ -1,0 +1,120 @@
+//! What the owner of an installation does in several scenarios.
+
+use std::{fs, time::Duration};
+
+use anyhow::{Result, ensure};
+use environment::wait;
+use reqwest::Method;
+use serde_json::json;
+
+use super::workstation::Workstation;
+use crate::scenarios::outages::text;
+
+pub const UP: &str = "basalt-bundle/basalt-install up prod";
+pub const RESCUE: &str = "basalt-bundle/basalt-install rescue prod";
+pub const DOWN: &str = "basalt-bundle/basalt-install down prod";
+pub const TIMEOUT: Duration = Duration::from_secs(420);
+
+/// Runs commands with the variables of the folder.
+pub async fn shell(workstation: &Workstation<'_>, commands: &str) -> Result<String> {
+    workstation.run(&format!(". prod/env\n{commands}")).await
+}
+
+/// Returns a field of the VMs whose names begin with a text.
+pub async fn vms(workstation: &Workstation<'_>, prefix: &str, field: &str) -> Result<Vec<String>> {
+    let own = workstation.vms().await?;
+    let all = workstation.environment.site.control("vms").await?;
+    let mut found = Vec::new();
+    for vm in all.as_array().into_iter().flatten() {
+        if text(vm, "name")?.starts_with(prefix) && own.iter().any(|id| vm["id"] == *id) {
+            found.push(text(vm, field)?.to_owned());
+        }
+    }
+    Ok(found)
+}
+
+pub async fn delete_in_portal(workstation: &Workstation<'_>, names: &[String]) -> Result<()> {
+    for name in names {
+        workstation
+            .environment
+            .site
+            .request(Method::DELETE, &format!("vms/{name}"), &json!({}))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Adds a label of the control plane to the file or removes it, and waits for the Machines. That
+/// needs the webhooks of all providers.
+pub async fn set_label(workstation: &Workstation<'_>, is_set: bool) -> Result<()> {
+    const GROUP: &str = "    controlPlane:\n";
+    const LABEL: &str = "      metadata: {labels: {edited: once}}\n";
+    let path = workstation.home.join("prod/cluster.yaml");
+    let mut file = fs::read_to_string(&path)?.replace(LABEL, "");
+    if is_set {
+        file = file.replace(GROUP, &[GROUP, LABEL].concat());
+    }
+    fs::write(&path, file)?;
+    wait::until_ok(TIMEOUT, async || {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        workstation
+            .kubectl(&format!(
+                "apply --request-timeout=15s --filename={}",
+                path.display()
+            ))
+            .await?;
+        let labelled = workstation
+            .kubectl("get machines --selector=edited --output=name")
+            .await?;
+        ensure!(
+            labelled.is_empty() != is_set,
+            "the label is on [{labelled}]"
+        );
+        Ok(())
+    })
+    .await
+}
+
+/// Takes a snapshot, and then changes both clusters: `shop` is created, or else gets a worker.
+/// Returns the IDs of its VMs.
+pub async fn change_after_snapshot(workstation: &Workstation<'_>) -> Result<Vec<String>> {
+    set_label(workstation, true).await?;
+    let prefix = &workstation.prefix;
+    let change = if workstation.home.join("shop.yaml").exists() {
+        "sed --in-place 's/replicas: 0/replicas: 1/' shop.yaml".to_owned()
+    } else {
+        format!(
+            "kubectl basalt namespace shop
+             kubectl basalt new shop -n shop --like default/prod --control-plane 1 --workers 0 \
+             --endpoint {prefix}30 --control-plane-addresses {prefix}31-32 \
+             --worker-addresses {prefix}41-42"
+        )
+    };
+    let commands = format!(
+        "kubectl basalt backup prod
+         kubectl create configmap after-snapshot
+         {change}
+         kubectl apply -n shop --filename shop.yaml
+         kubectl basalt why shop -n shop --watch
+         kubectl basalt backup shop -n shop"
+    );
+    shell(workstation, &commands).await?;
+    vms(workstation, "shop-", "id").await
+}
+
+pub async fn check_restored(workstation: &Workstation<'_>, shop: &[String]) -> Result<()> {
+    let later = workstation
+        .kubectl("get configmap after-snapshot --ignore-not-found")
+        .await?;
+    ensure!(later.is_empty(), "the data is not that of the snapshot");
+    let commands = "kubectl wait cluster shop -n shop --for condition=Available --timeout 5m
+        kubectl basalt why shop -n shop --watch
+        kubectl basalt backup shop -n shop
+        kubectl basalt orphans --all-namespaces";
+    shell(workstation, commands).await?;
+    ensure!(
+        vms(workstation, "shop-", "id").await? == shop,
+        "shop has other VMs"
+    );
+    set_label(workstation, false).await
+}

@@ -1,0 +1,219 @@
+//! The first released installer creates 1 + 1. That installation then meets what the years bring.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    time::Duration,
+};
+
+use anyhow::{Result, ensure};
+use environment::{Environment, mirror::Mirror, wait};
+use serde_json::json;
+use xtask::{progress::Progress, releases};
+
+use super::{
+    bundle::Kubernetes,
+    share::HangingShare,
+    steps::{
+        DOWN, RESCUE, TIMEOUT, UP, change_after_snapshot, check_restored, delete_in_portal,
+        set_label, shell, vms,
+    },
+    workstation::{ARCHIVE, Workstation, ensure_no_processes},
+};
+use crate::scenarios::{minio, outages::in_portal, seeds};
+
+#[derive(Debug)]
+enum Case {
+    HangingShare,
+    Bucket,
+    Rotation,
+    Upgrade,
+    LostBesideStoppedCluster,
+}
+
+const CASES: [Case; 5] = [
+    Case::HangingShare,
+    Case::Bucket,
+    Case::Rotation,
+    Case::Upgrade,
+    Case::LostBesideStoppedCluster,
+];
+
+pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
+    let share = HangingShare::mount(environment)?;
+    let _minio = minio::start(environment)?;
+    let s3 = Mirror::in_front_of(environment.network, minio::address(environment)).await?;
+    let workstation = &Workstation::new(environment, 254, progress).await?;
+    install_with_first_installer(workstation).await?;
+    gets_backups_and_protection(workstation).await?;
+    for case in seeds::cases(&CASES)? {
+        let stage = progress.stage(format!("BASALT_CASE={case:?}"));
+        match case {
+            Case::HangingShare => hanging_share(workstation, &share).await,
+            Case::Bucket => bucket(workstation, &s3).await,
+            Case::Rotation => rotation(workstation).await,
+            Case::Upgrade => upgrade(workstation).await,
+            Case::LostBesideStoppedCluster => lost_beside_stopped_cluster(workstation).await,
+        }?;
+        stage.done("");
+    }
+    workstation.run(DOWN).await?;
+    ensure_no_processes().await?;
+    workstation.ensure_site_is_as_before().await
+}
+
+/// The providers are those of the current bundle.
+async fn install_with_first_installer(workstation: &Workstation<'_>) -> Result<()> {
+    workstation
+        .run(&format!("tar --extract --file {ARCHIVE}"))
+        .await?;
+    let program = workstation.home.join("basalt-bundle/first-install");
+    fs::copy(releases::first_installer(workstation.progress)?, &program)?;
+    fs::set_permissions(program, Permissions::from_mode(0o755))?;
+    let commands = "basalt-bundle/first-install init prod --control-plane 1 --workers 1
+        basalt-bundle/first-install up prod";
+    workstation.run(commands).await.map(drop)
+}
+
+async fn gets_backups_and_protection(workstation: &Workstation<'_>) -> Result<()> {
+    let key = workstation.private("backup.key");
+    ensure!(!key.exists(), "the first installer has made a key");
+    let before = workstation.vms().await?;
+    let output = workstation.run(UP).await?;
+    ensure!(output.contains("is stored and verified"), "no snapshot");
+    ensure!(workstation.vms().await? == before, "a VM was replaced");
+    let delete = ". prod/env; kubectl delete cluster prod";
+    workstation
+        .is_refused(delete, &["kubectl label clusters prod"])
+        .await
+}
+
+async fn hanging_share(workstation: &Workstation<'_>, share: &HangingShare) -> Result<()> {
+    const RESTARTS: &str = "get pods --all-namespaces --selector=cluster.x-k8s.io/provider \
+        --output=jsonpath={..containerID}";
+    let before = workstation.kubectl(RESTARTS).await?;
+    ensure!(!before.is_empty(), "no provider runs");
+    share.hang()?;
+    workstation
+        .kubectl("delete machine --selector=!cluster.x-k8s.io/control-plane --wait=false")
+        .await?;
+    wait::until_ok(TIMEOUT, async || {
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        let cause = shell(workstation, "kubectl basalt why prod || true").await?;
+        ensure!(cause.contains("MediaShareUnreachable"), "{cause}");
+        Ok(())
+    })
+    .await?;
+    set_label(workstation, true).await?;
+    set_label(workstation, false).await?;
+    ensure!(
+        workstation.kubectl(RESTARTS).await? == before,
+        "a provider has restarted"
+    );
+    share.resume()?;
+    let watch = "kubectl basalt why prod --watch";
+    wait::until_ok(TIMEOUT, async || shell(workstation, watch).await.map(drop)).await
+}
+
+/// Moves the backups from the share to a bucket.
+async fn bucket(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
+    let setting = json!({
+        "endpoint": s3.host(),
+        "bucket": "backups",
+        "accessKeyId": minio::USER,
+        "certificate": s3.certificate,
+    });
+    let path = workstation.home.join("prod/site.yaml");
+    fs::write(
+        &path,
+        format!("{}s3: {setting}\n", fs::read_to_string(&path)?),
+    )?;
+    workstation.run(UP).await?;
+    let store = workstation
+        .kubectl("get etcdbackup prod --output=jsonpath={.spec.s3.bucket}")
+        .await?;
+    ensure!(store == "backups", "the add-on does not use the bucket");
+    Ok(())
+}
+
+/// The command stops after each stage that can end the login, and `up` renews it.
+async fn rotation(workstation: &Workstation<'_>) -> Result<()> {
+    let kubeconfig = workstation.private("kubeconfig");
+    let old = workstation.home.join("old.kubeconfig");
+    fs::copy(&kubeconfig, &old)?;
+    fs::set_permissions(old, Permissions::from_mode(0o644))?;
+    for flag in ["--credentials all", "", ""] {
+        let commands = format!(
+            "kubectl basalt rotate prod {flag} --until Drop --yes
+             {UP} < /dev/null"
+        );
+        shell(workstation, &commands).await?;
+    }
+    let with_old = ". prod/env; kubectl --kubeconfig old.kubeconfig get nodes";
+    workstation.is_refused(with_old, &["certificate"]).await?;
+    shell(workstation, "kubectl basalt backup prod")
+        .await
+        .map(drop)
+}
+
+/// A later bundle brings the next minor version of Kubernetes.
+async fn upgrade(workstation: &Workstation<'_>) -> Result<()> {
+    let old = Kubernetes::pinned(workstation.environment)?.version;
+    let next = Kubernetes::next(workstation.progress)?;
+    fs::remove_dir_all(workstation.home.join("basalt-bundle"))?;
+    fs::remove_file(workstation.home.join(ARCHIVE))?;
+    workstation.receive_bundle(&next).await?;
+    let version = &next.version;
+    let item = format!(
+        "{{kubernetes: {version}, vmTemplate: {}}}",
+        next.vm_template()
+    );
+    let commands = format!(
+        "tar --extract --file {ARCHIVE}
+         basalt-bundle/basalt-install import prod
+         sed --in-place 's/version: {old}/version: {version}/
+             s/^ *- kubernetes: /      - {item}\\n&/' prod/cluster.yaml
+         kubectl basalt plan --filename prod/cluster.yaml || [ $? = 1 ]
+         kubectl apply --filename prod/cluster.yaml
+         kubectl basalt why prod --watch
+         kubectl basalt backup prod"
+    );
+    shell(workstation, &commands).await?;
+    let kubelets = workstation
+        .kubectl("get nodes --output=jsonpath={..kubeletVersion}")
+        .await?;
+    ensure!(
+        kubelets == format!("{version} {version}"),
+        "the kubelets are {kubelets}"
+    );
+    Ok(())
+}
+
+/// All VMs of `prod` are deleted. `shop` is off, so it cannot be compared with its Nodes.
+async fn lost_beside_stopped_cluster(workstation: &Workstation<'_>) -> Result<()> {
+    let environment = workstation.environment;
+    let shop = change_after_snapshot(workstation).await?;
+    let names = vms(workstation, "shop-", "name").await?;
+    in_portal(environment, "power-off", &names).await?;
+    delete_in_portal(workstation, &vms(workstation, "prod-", "name").await?).await?;
+    workstation
+        .is_refused(RESCUE, &["prod manages itself", "shop/shop stays paused"])
+        .await?;
+    in_portal(environment, "power-on", &names).await?;
+    wait::until_ok(TIMEOUT, async || {
+        workstation
+            .is_refused(RESCUE, &["shop/shop now matches its Nodes"])
+            .await
+    })
+    .await?;
+    let resume = json!({"spec": {"paused": null}});
+    workstation
+        .kubectl(&format!(
+            "patch cluster shop --namespace=shop --type=merge --patch={resume}"
+        ))
+        .await?;
+    check_restored(workstation, &shop).await?;
+    shell(workstation, "kubectl delete cluster shop --namespace shop")
+        .await
+        .map(drop)
+}
