@@ -17,26 +17,22 @@ pub struct PlaceholderError {
 }
 
 /// Replaces tokens, given as name and value, in a text. Only whole words are replaced: `NODE_IP`
-/// does not match `MY_NODE_IP` and `NODE_IPS`. Returns `None` if the text contains no token.
+/// does not match `MY_NODE_IP` and `NODE_IPS`. Neither is a variable of a shell, as in `$NODE_IP`,
+/// `${NODE_IP}` and `NODE_IP=`. Returns `None` if the text contains no token.
 pub fn replace_tokens(text: &str, tokens: &[(&str, &str)]) -> Option<String> {
     let mut out = String::new();
-    let mut rest = text;
-    let mut before = None;
-    let mut replaced = false;
-    while let Some(Token { at, name, value }) = next_token(rest, before, tokens) {
-        out.push_str(&rest[..at]);
+    let mut done = 0;
+    while let Some(Token { at, name, value }) = next_token(text, done, tokens) {
+        out.push_str(&text[done..at]);
         out.push_str(value);
-        before = name.chars().next_back();
-        rest = &rest[at + name.len()..];
-        replaced = true;
+        done = at + name.len();
     }
-    out.push_str(rest);
-    replaced.then_some(out)
+    (done > 0).then(|| out + &text[done..])
 }
 
-/// Whether a text contains the token as a whole word.
+/// Whether [`replace_tokens`] would replace the token.
 pub fn contains_token(text: &str, token: &str) -> bool {
-    next_token(text, None, &[(token, "")]).is_some()
+    next_token(text, 0, &[(token, "")]).is_some()
 }
 
 /// A token that a text contains.
@@ -47,26 +43,20 @@ struct Token<'a> {
     value: &'a str,
 }
 
-/// Returns the first token in `text`. `before` is the character before `text`.
-fn next_token<'a>(
-    text: &str,
-    before: Option<char>,
-    tokens: &[(&'a str, &'a str)],
-) -> Option<Token<'a>> {
-    let whole = |at: usize, name: &str| {
-        let left = if at == 0 {
-            before
-        } else {
-            text[..at].chars().next_back()
-        };
-        let right = text[at + name.len()..].chars().next();
-        !left.is_some_and(is_word) && !right.is_some_and(is_word)
+/// Returns the first token in `text` from the offset `start` on.
+fn next_token<'a>(text: &str, start: usize, tokens: &[(&'a str, &'a str)]) -> Option<Token<'a>> {
+    let is_token = |at: usize, name: &str| {
+        let left = &text[..at];
+        let right = &text[at + name.len()..];
+        let is_variable = left.ends_with('$') || left.ends_with("${") || right.starts_with('=');
+        !left.ends_with(is_word) && !right.starts_with(is_word) && !is_variable
     };
     tokens
         .iter()
         .filter(|(name, _)| !name.is_empty())
         .filter_map(|(name, value)| {
-            let (at, _) = text.match_indices(name).find(|(at, _)| whole(*at, name))?;
+            let mut places = text[start..].match_indices(name).map(|(at, _)| start + at);
+            let at = places.find(|at| is_token(*at, name))?;
             Some(Token { at, name, value })
         })
         .min_by_key(|token| token.at)
@@ -135,6 +125,9 @@ mod tests {
             ("NODE_IPS NODE_IP", Some("NODE_IPS 10.0.0.7")),
             ("é-NODE_IP-é", Some("é-10.0.0.7-é")),
             ("NODE_IPNODE_IP", None),
+            ("NODE_IP=$(hostname -i); echo $NODE_IP ${NODE_IP:-a}", None),
+            ("NODE_IP=NODE_IP", Some("NODE_IP=10.0.0.7")),
+            ("{NODE_IP}", Some("{10.0.0.7}")),
             ("", None),
         ] {
             assert_eq!(replace_tokens(text, TOKENS).as_deref(), expected, "{text}");
