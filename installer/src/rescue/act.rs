@@ -136,10 +136,14 @@ impl Steps<'_> {
     async fn pause(&self) -> Result<()> {
         let mut saved = Saved::new();
         if self.plan.is_rollback {
-            let own = Kubernetes::own(self.installation).await?;
-            saved = clusters::pause_and_save(&own).await.context(
-                "cannot pause the Clusters; if core does not run, switch the control plane VMs off",
-            )?;
+            // The webhook of core is away for a moment whenever its leader changes.
+            saved = waiting::retry(&self.installation.screen, async || {
+                let own = Kubernetes::own(self.installation).await?;
+                clusters::pause_and_save(&own).await.context(
+                    "cannot pause the Clusters; if core does not run, switch the control plane VMs off",
+                )
+            })
+            .await?;
         }
         let key = self.installation.cluster.key();
         let own = match saved.remove(&key) {
@@ -245,7 +249,10 @@ impl Steps<'_> {
             .await?;
         kubeconfig::save(&temporary).await?;
         let mut saved = self.files().saved()?;
-        saved.extend(clusters::pause_and_save(&temporary).await?);
+        let screen = &self.installation.screen;
+        saved.extend(
+            waiting::retry(screen, async || clusters::pause_and_save(&temporary).await).await?,
+        );
         self.files().set_saved(&saved)
     }
 
