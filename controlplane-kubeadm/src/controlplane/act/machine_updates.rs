@@ -49,6 +49,8 @@ impl Actor {
             &machine.metadata.resource_version,
             &control_plane.uid,
             control_plane.generation,
+            // They also depend on whether core accepts them.
+            observed.desired.taints.len(),
         ));
         if self.in_sync.get(&uid) == Some(versions) {
             self.metrics.record_apply(CONTROLLER, "Machine", false);

@@ -220,6 +220,9 @@ async fn continues_after_a_failed_coredns_upgrade() {
         DEPLOYMENTS,
         json!({"metadata": {"name": "coredns"}, "spec": spec}),
     );
+    let status = json!({"status": {"replicas": 1, "updatedReplicas": 1, "availableReplicas": 1}});
+    let objects = &world.workload.objects;
+    objects.patch(DEPLOYMENTS, "coredns", "status", status);
     let set_tag = |tag: &str| {
         let cluster = json!({"clusterConfiguration": {"dns": {"imageTag": tag}}});
         world.patch(
@@ -375,6 +378,21 @@ async fn remediates_whether_or_not_core_accepts_taints(#[values("accepted", "ref
     assert_eq!(is_tainted, key == "accepted");
     world.report_unhealthy(&machine);
     wait_for_deletion(&world, &machine).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn sets_taints_when_core_begins_to_accept_them() {
+    let world = started(1);
+    let machine = world.run_machines(1).await.remove(0);
+    let taints = json!([{"key": "refused", "effect": "NoSchedule", "propagation": "Always"}]);
+    let spec = json!({"machineTemplate": {"spec": {"taints": taints}}});
+    world.patch(CONTROL_PLANES, "cp", "", json!({"spec": spec}));
+    let is_tainted = || world.get(MACHINES, &machine)["spec"]["taints"] == taints;
+    sleep(Duration::from_secs(900)).await;
+    assert!(!is_tainted());
+    super::world::ACCEPTS_ALL_TAINTS.set(true);
+    sleep(Duration::from_secs(900)).await;
+    assert!(is_tainted());
 }
 
 #[tokio::test(start_paused = true)]

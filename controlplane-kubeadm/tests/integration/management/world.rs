@@ -352,8 +352,16 @@ impl Objects {
     }
 }
 
+thread_local! {
+    /// Whether core has its feature gate. Each test has its own thread.
+    pub static ACCEPTS_ALL_TAINTS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 /// Lets the API server refuse a taint with the key `refused`, as core 1.14 does with each taint.
 async fn with_invalid_taints(request: http::Request<Body>) -> http::Request<Body> {
+    if ACCEPTS_ALL_TAINTS.get() {
+        return request;
+    }
     let (mut head, body) = request.into_parts();
     let bytes = body.collect_bytes().await.unwrap();
     let text = String::from_utf8_lossy(&bytes).replace(r#""key":"refused""#, r#""key":1"#);
