@@ -213,7 +213,9 @@ fn validate(request: &Request, gates: FeatureGates) -> Result<Vec<String>, Vec<F
         );
         found.extend(validation::validate_update(&request.old, &request.object));
     }
-    to_response(found).map(|_| validation::warnings(&spec))
+    let mut warnings = validation::warnings(&spec);
+    warnings.extend(validation::lowered_dns(&request.old, &request.object));
+    to_response(found).map(|_| warnings)
 }
 
 fn validate_template(

@@ -6,14 +6,14 @@ use cluster_api::{v1beta2::MachineTaint, version::Version};
 use kubeadm::api::{
     spec::KubeadmConfigSpec,
     v1beta2::TemplateMeta,
-    validation::{self as bootstrap, Violation},
+    validation::{self as bootstrap, Violation, dns_version},
 };
 
 use super::{
     naming::{self, NamingError},
     v1beta2::{KubeadmControlPlaneSpec, KubeadmControlPlaneTemplateSpec, MachineNaming, Rollout},
 };
-pub use update::{retain_new, validate_template_update, validate_update};
+pub use update::{lowered_dns, retain_new, validate_template_update, validate_update};
 
 /// Feature gates that affect validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -336,25 +336,6 @@ fn kubeadm_config(
     }
     found.extend(bootstrap::validate(config, path, gates.ignition));
     found.extend(bootstrap::validate_health_check_timeouts(config, path));
-}
-
-/// Returns major, minor and patch number of CoreDNS from an image tag: `v1.12.4`, `1.12`,
-/// `v1.12.4-v4.2.3`.
-pub(crate) fn dns_version(tag: &str) -> Option<(u64, u64, u64)> {
-    let numbers = tag.strip_prefix('v').unwrap_or(tag);
-    let end = numbers
-        .find(|letter: char| !letter.is_ascii_digit() && letter != '.')
-        .unwrap_or(numbers.len());
-    if !numbers[end..].is_empty() && !numbers[end..].starts_with(['-', '_']) {
-        return None;
-    }
-    let mut parts = numbers[..end].split('.').map(|part| part.parse().ok());
-    let version = (
-        parts.next()??,
-        parts.next().unwrap_or(Some(0))?,
-        parts.next().unwrap_or(Some(0))?,
-    );
-    parts.next().is_none().then_some(version)
 }
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ use kube::{
     api::{Patch, PatchParams},
 };
 use kubeadm::api::spec::ImageMeta;
+use kubeadm::api::validation::dns_version;
 use manager::workload::WorkloadClient;
 use serde_json::json;
 
 use super::{Error, KUBE_SYSTEM, kubeadm_config};
-use crate::api::validation::dns_version;
 
 /// Repositories in which CoreDNS has its own subdirectory from 1.8.0 on.
 const UPSTREAM_REPOSITORIES: [&str; 2] = ["registry.k8s.io", "k8s.gcr.io"];
@@ -95,7 +95,7 @@ async fn upgrade_core_dns(client: &WorkloadClient, desired: &AddOns) -> Result<(
             "Deployment kube-system/coredns has no container coredns with an image".to_owned(),
         ));
     };
-    let Some(image) = core_dns_image(&current, desired)? else {
+    let Some(image) = core_dns_image(&current, is_rolled_out(&deployment), desired)? else {
         return Ok(());
     };
     let maps: Api<ConfigMap> = Api::namespaced(client.client().clone(), KUBE_SYSTEM);
@@ -185,8 +185,16 @@ fn kube_proxy_image(current: &str, desired: &AddOns) -> Result<Option<String>, E
     Ok((image != current).then_some(image))
 }
 
-/// Returns the desired image of CoreDNS; `None` if it is already in use.
-fn core_dns_image(current: &str, desired: &AddOns) -> Result<Option<String>, Error> {
+/// Returns whether only Pods of the current image exist, and one is available.
+fn is_rolled_out(deployment: &Deployment) -> bool {
+    deployment.status.as_ref().is_some_and(|status| {
+        status.updated_replicas == status.replicas && status.available_replicas > Some(0)
+    })
+}
+
+/// Returns the desired image of CoreDNS; `None` if it is already in use. A tag that has not run, such
+/// as a mistyped one, can be lowered.
+fn core_dns_image(current: &str, has_run: bool, desired: &AddOns) -> Result<Option<String>, Error> {
     let from = parse(current, "coredns")?;
     let dns = desired.dns.clone().unwrap_or_default();
     let configured = [&dns.image_repository, &desired.repository]
@@ -203,7 +211,7 @@ fn core_dns_image(current: &str, desired: &AddOns) -> Result<Option<String>, Err
     };
     let old = release(from.tag)?;
     let new = release(tag)?;
-    if new < old {
+    if new < old && (has_run || new < STABLE_COREFILE) {
         let message = format!(
             "CoreDNS cannot be downgraded from {} to {tag}: set dns.imageTag to {} or later",
             from.tag, from.tag
@@ -327,8 +335,18 @@ mod tests {
         #[case] tag: &str,
         #[case] image: Option<&str>,
     ) {
-        let found = core_dns_image(current, &add_ons(repository, dns_repository, tag)).unwrap();
+        let found =
+            core_dns_image(current, true, &add_ons(repository, dns_repository, tag)).unwrap();
         assert_eq!(found.as_deref(), image);
+    }
+
+    #[rstest]
+    #[case::old_pods_remain(json!({"replicas": 3, "updatedReplicas": 2, "availableReplicas": 1}))]
+    #[case::from_the_start(json!({"replicas": 2, "updatedReplicas": 2}))]
+    fn corrects_a_tag_that_never_ran(#[case] status: serde_json::Value) {
+        let has_run = is_rolled_out(&serde_json::from_value(json!({"status": status})).unwrap());
+        let found = core_dns_image("r/coredns:v1.41.2", has_run, &add_ons("", "", "v1.14.2"));
+        assert_eq!(found.unwrap().as_deref(), Some("r/coredns:v1.14.2"));
     }
 
     #[rstest]
@@ -341,7 +359,7 @@ mod tests {
         #[case] tag: &str,
         #[case] expected: &str,
     ) {
-        let error = core_dns_image(current, &add_ons("", "", tag)).unwrap_err();
+        let error = core_dns_image(current, true, &add_ons("", "", tag)).unwrap_err();
         assert!(error.to_string().contains(expected), "{error}");
     }
 }

@@ -176,6 +176,25 @@ pub fn is_subdomain(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(is_label)
 }
 
+/// Returns major, minor and patch number of CoreDNS from an image tag: `v1.12.4`, `1.12`,
+/// `v1.12.4-v4.2.3`.
+pub fn dns_version(tag: &str) -> Option<(u64, u64, u64)> {
+    let numbers = tag.strip_prefix('v').unwrap_or(tag);
+    let end = numbers
+        .find(|letter: char| !letter.is_ascii_digit() && letter != '.')
+        .unwrap_or(numbers.len());
+    if !numbers[end..].is_empty() && !numbers[end..].starts_with(['-', '_']) {
+        return None;
+    }
+    let mut parts = numbers[..end].split('.').map(|part| part.parse().ok());
+    let version = (
+        parts.next()??,
+        parts.next().unwrap_or(Some(0))?,
+        parts.next().unwrap_or(Some(0))?,
+    );
+    parts.next().is_none().then_some(version)
+}
+
 fn add(found: &mut Vec<Violation>, field: String, message: impl Into<String>) {
     found.push(Violation {
         field,

@@ -350,7 +350,7 @@ fn parses_the_coredns_version_from_the_image_tag(
 #[case::dns_downgrade(
     "/spec/kubeadmConfigSpec/clusterConfiguration/dns",
     json!({"imageTag": "v1.11.3"}),
-    &["spec.kubeadmConfigSpec.clusterConfiguration.dns.imageTag"]
+    &[]
 )]
 #[case::without_cluster_configuration(
     "/spec/kubeadmConfigSpec/clusterConfiguration",
@@ -432,11 +432,13 @@ fn accepts_removal_of_an_empty_section() {
 }
 
 #[test]
-fn accepts_a_coredns_downgrade_with_the_skip_annotation() {
+fn warns_of_a_coredns_downgrade_without_the_skip_annotation() {
     let tag = format!("{CLUSTER}/dns/imageTag");
     let mut new = with(control_plane(), &tag, json!("v1.11.3"));
+    assert!(lowered_dns(&control_plane(), &new).is_some());
+    assert_eq!(lowered_dns(&new, &control_plane()), None);
     new["metadata"] = json!({"annotations": {"controlplane.cluster.x-k8s.io/skip-coredns": ""}});
-    assert_eq!(validate_update(&control_plane(), &new), []);
+    assert_eq!(lowered_dns(&control_plane(), &new), None);
 }
 
 fn template(spec: Value) -> Value {

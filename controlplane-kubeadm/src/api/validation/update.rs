@@ -118,26 +118,22 @@ pub fn validate_update(old: &Value, new: &Value) -> Vec<Violation> {
             "cannot change between stacked and external etcd",
         );
     }
-    let dns = |object: &Value| {
-        dns_version(
-            object
-                .pointer("/spec/kubeadmConfigSpec/clusterConfiguration/dns/imageTag")?
-                .as_str()?,
-        )
+    found
+}
+
+/// Warns of a lower tag of CoreDNS. Only the controller knows whether the higher one has run.
+pub fn lowered_dns(old: &Value, new: &Value) -> Option<String> {
+    let version = |object: &Value| {
+        let tag = object.pointer("/spec/kubeadmConfigSpec/clusterConfiguration/dns/imageTag")?;
+        dns_version(tag.as_str()?)
     };
     let is_managed = new["metadata"]["annotations"].get(SKIP_CORE_DNS).is_none();
-    if let (Some(old), Some(new)) = (dns(old), dns(new))
-        && new < old
-        && is_managed
-    {
-        let field = "spec.kubeadmConfigSpec.clusterConfiguration.dns.imageTag";
-        let message = format!(
-            "must not be downgraded, because the Corefile cannot be migrated to an older version: \
-             to manage CoreDNS yourself, set the annotation {SKIP_CORE_DNS}"
-        );
-        add(&mut found, field, message);
-    }
-    found
+    (version(new)? < version(old)? && is_managed).then(|| {
+        format!(
+            "spec.kubeadmConfigSpec.clusterConfiguration.dns.imageTag: a CoreDNS that runs is not \
+             downgraded; to manage it yourself, set the annotation {SKIP_CORE_DNS}"
+        )
+    })
 }
 
 /// Returns all violations by the update of a control plane template. Its spec is immutable.
