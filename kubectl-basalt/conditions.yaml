@@ -6,6 +6,7 @@
 #             `others` if another object has the cause, `nothing` if a message makes the difference
 #   cause     what is wrong, or what is in progress
 #   cure      what to do, if a person has to act
+#   withClass what to do instead if the cluster has the class. Its variables stand in backticks.
 #   messages  entries for messages that contain a text: a constant of `cluster_api::messages`, or one of core Cluster API
 #   first     the cause stops a control plane, and is named before what its Machines and the workers report
 #   minutes   time for which the state is normal: 0 by default; for `time` 60, counted from the last change
@@ -67,6 +68,7 @@
           waits: user
           cause: A template does not exist.
           cure: Create the template that the message names, or correct the reference to the template.
+          withClass: Apply the file of the class in this namespace again.
     ScalingUp:
       waits: time
       minutes: 10
@@ -76,6 +78,8 @@
           waits: user
           cause: A control plane Machine did not become a Node.
           cure: Correct the spec of the control plane, or delete the Machine so that a new Machine is created.
+          withClass: >-
+            Correct the variables in the cluster's file, or delete the Machine so that a new Machine is created.
         no successor could start: &no-successor
           first: true
           waits: user
@@ -101,6 +105,7 @@
       waits: user
       cause: The number of replicas is not set.
       cure: Set spec.replicas.
+      withClass: Set replicas of the group in the cluster's file.
     InternalError: *log
   ScalingDown:
     NotScalingDown: No Machine has to be removed.
@@ -114,6 +119,7 @@
       waits: user
       cause: The number of replicas is not set.
       cure: Set spec.replicas.
+      withClass: Set replicas of the group in the cluster's file.
     InternalError: *log
   MachinesReady: &machines-ready
     Ready: All Machines are ready.
@@ -148,10 +154,12 @@ DCSCluster:
       cure: >-
         Create the Secret. Its name is in credentialSecretRef of the DCSCluster, or in secretName of the
         DCSClusterIdentity.
+      withClass: Create the Secret that the message names, or correct `credentialsSecret`.
     IdentityNotFound: &identity-not-found
       waits: user
       cause: The DCSClusterIdentity of the cluster does not exist. The VMs keep running.
       cure: Correct identityRef of the DCSCluster, or ask an administrator to create the identity.
+      withClass: Correct `identity`, or ask an administrator to create the identity.
     NamespaceNotAllowed: &namespace-not-allowed
       waits: user
       cause: The namespace is not allowed to use the DCSClusterIdentity of the cluster. The VMs keep running.
@@ -174,6 +182,7 @@ DCSCluster:
       waits: user
       cause: The DCS endpoint does not know the configured site.
       cure: Correct spec.site of the DCSCluster, or the key `site` in the Secret with the credentials.
+      withClass: Correct the key site in the Secret that `credentialsSecret` names.
     SiteNotNormal:
       waits: site
       cause: The site reports a fault.
@@ -207,6 +216,7 @@ DCSCluster:
       cure: >-
         Correct what the message names. If the VMs may share a host, set spec.controlPlaneHA.enabled of the DCSCluster
         to false.
+      withClass: Correct what the message names. If the VMs may share a host, set `controlPlaneHA` to false.
   WorkerAntiAffinityReady:
     WorkerAntiAffinityReady: Workers with the anti-affinity annotation run on different hosts.
     WorkerAntiAffinityPending:
@@ -216,24 +226,32 @@ DCSCluster:
       waits: user
       cause: The provider cannot set a DCS rule that keeps workers on different hosts.
       cure: Correct what the message names, or remove the anti-affinity annotation from the MachineDeployment's template.
+      withClass: >-
+        Correct what the message names, or remove the anti-affinity annotation from metadata of the group in the
+        cluster's file.
   FailureDomainsReady:
     FailureDomainsReady: All failure domains are usable.
     ComputeClusterNotFound:
       waits: user
       cause: The site has no compute cluster with the name of a failure domain.
       cure: Correct the name in spec.failureDomains of the DCSCluster, or remove that failure domain.
+      withClass: Correct the name in `failureDomains`, or remove that item.
     NotAllowedByIdentity: &not-allowed
       waits: user
       cause: A setting is beyond the limits of the DCSClusterIdentity.
       cure: >-
         Ask an administrator to raise the limit, or change the setting. If you change the DCSMachineTemplate, also
         delete the Machine, because only new Machines read the template.
+      withClass: >-
+        Ask an administrator to raise the limit, or change the setting in `placement`, `size`, `disks`, `extraDisks`,
+        `versions`, `failureDomains` or the pool.
     NoUsableHosts:
       waits: site
       cause: No host of a failure domain can run VMs.
       cure: >-
         Repair the hosts or end their maintenance mode. Or remove the failure domain from spec.failureDomains of the
         DCSCluster.
+      withClass: Repair the hosts or end their maintenance mode. Or remove the item from `failureDomains`.
     SiteError:
       waits: site
       cause: The compute clusters of the site cannot be read.
@@ -261,12 +279,14 @@ DCSMachine:
       cause: The DCSIpHostnamePool of the machine does not exist.
       cure: >-
         Create the pool. Or correct ipHostPoolRef of the DCSMachineTemplate, and delete the Machine to apply the change.
+      withClass: Add the pool to the cluster's file, or name another one in `pool`.
     PoolDeleting:
       waits: user
       cause: The DCSIpHostnamePool of the machine is being deleted, and has no other machines or volumes.
       cure: >-
         Wait until the pool is deleted, and apply its manifest again. Or name another pool in the DCSMachineTemplate,
         and delete the Machine to apply the change.
+      withClass: Wait until the pool is deleted, and apply the cluster's file again. Or name another pool in `pool`.
     IPPoolExhausted:
       waits: user
       cause: All entries of the pool are in use, or have volumes of other clusters.
@@ -283,6 +303,7 @@ DCSMachine:
       minutes: 2
       cause: The IPAM provider has not assigned an address to the machine.
       cure: Check that the IPAM provider runs, and that the pool in ipHostPoolRef exists.
+      withClass: Check that the IPAM provider runs, and that its pool in `pool` exists.
     IPAddressClaimFailed:
       waits: user
       cause: The IPAM provider cannot assign an address.
@@ -303,6 +324,7 @@ DCSMachine:
       waits: user
       cause: The IPAM provider assigned an address that nodes do not support.
       cure: Name a pool with IPv4 addresses in the DCSMachineTemplate, and delete the Machine to apply the change.
+      withClass: Name a pool with IPv4 addresses in `pool`.
     WaitingForIPAddressRelease:
       waits: user
       minutes: 2
@@ -364,6 +386,7 @@ DCSMachine:
       cure: >-
         Correct the KubeadmConfigTemplate or the KubeadmControlPlane as the message describes, and delete the Machine to
         apply the change.
+      withClass: Correct `files`, `boot` or the entry of the pool, as the message describes.
     ClusterNotFound: &cluster-not-found
       waits: user
       cause: The Cluster of the machine does not exist.
@@ -380,6 +403,7 @@ DCSMachine:
       waits: user
       cause: The DCSCluster of the machine does not exist.
       cure: Create the DCSCluster, or correct infrastructureRef of the Cluster.
+      withClass: Apply the file of the class in this namespace again. Cluster API then creates the DCSCluster.
     WaitingForClusterInfrastructure: {waits: others, cause: The DCSCluster is not ready.}
     WaitingForBootstrapData: {waits: others, cause: The bootstrap provider has not created the boot data.}
     QuotaExceeded: &quota
@@ -461,12 +485,16 @@ DCSMachine:
       cure: >-
         Make the name unique in DCS. Or use another name in the DCSMachineTemplate, and delete the Machine to apply the
         change.
+      withClass: Make the name unique in DCS, or use another name in `placement` or `versions`.
     VMTemplateNotFound:
       waits: user
       cause: The site does not have the VM template.
       cure: >-
         Create the VM template in DCS. Or correct vmTemplateName of the DCSMachineTemplate, and delete the Machine to
         apply the change.
+      withClass: >-
+        Create the VM template in DCS, or correct `versions[].vmTemplate`. To give up an upgrade, follow the runbook
+        "Upgrade that cannot start".
     VMTemplateWithoutCDROM:
       waits: user
       cause: The VM template has no CD-ROM drive, from which a VM reads its boot data.
@@ -477,34 +505,41 @@ DCSMachine:
       cure: >-
         Correct the name of the compute cluster in the DCSMachineTemplate or in the failure domain of the Machine's
         owner, and delete the Machine to apply the change.
+      withClass: >-
+        Correct `placement.computeCluster`, `failureDomains`, or failureDomain of the group in the cluster's file.
     FolderNotFound:
       waits: user
       cause: The site does not have the folder.
       cure: >-
         Create the folder in DCS. Or correct the name of the folder in the DCSMachineTemplate, and delete the Machine to
         apply the change.
+      withClass: Create the folder in DCS, or correct `placement.folder`.
     SwitchNotFound:
       waits: user
       cause: The site does not have the distributed switch.
       cure: >-
         Correct the name in the pool. If the name comes from the DCSMachineTemplate, correct the template, and delete
         the Machine to apply the change.
+      withClass: Correct `placement.switch` or `placement.portGroup`, or the name in the entry of the pool.
     PortGroupNotFound:
       waits: user
       cause: The site does not have the port group.
       cure: >-
         Correct the name in the pool. If the name comes from the DCSMachineTemplate, correct the template, and delete
         the Machine to apply the change.
+      withClass: Correct `placement.switch` or `placement.portGroup`, or the name in the entry of the pool.
     DatastoreNotFound:
       waits: user
       cause: The site does not have the datastore.
       cure: Correct the name of the datastore in the DCSMachineTemplate, and delete the Machine to apply the change.
+      withClass: Correct the name of the datastore in `placement` or `extraDisks`.
     SystemDiskTooSmall:
       waits: user
       cause: The requested system disk is smaller than the disk of the VM template.
       cure: >-
         In the DCSMachineTemplate, increase `quantity` of the system disk, or set 0 for the size of the VM template.
         Then delete the Machine to apply the change.
+      withClass: Increase `disks.systemGB`, or set 0 for the size of the VM template.
     RecordUnreadable: *record
   GuestBooted:
     Joined: The node has joined the cluster.
@@ -514,6 +549,9 @@ DCSMachine:
       cure: >-
         Read the error in the message. Correct the kubeadm configuration, the disks or the VM template, and delete the
         Machine to apply the change. If the VM has only lost power while kubeadm ran, there is nothing to correct.
+      withClass: >-
+        Read the error in the message, and correct its cause in the cluster's file, such as `versions`, `files`,
+        `preKubeadmCommands` or `kubeletArguments`. If the VM has only lost power while kubeadm ran, delete the Machine.
     NodeNotJoined:
       waits: user
       cause: The VM runs, but its node has not joined the cluster.
@@ -615,6 +653,7 @@ DCSMachine:
       cure: >-
         Change `provisioning` or the datastore of the disk in the DCSMachineTemplate, and delete the Machine to apply
         the change.
+      withClass: Change `placement.provisioning`, or the datastore in `placement` or `extraDisks`.
     WaitingForFinalizers:
       waits: user
       cause: Another controller must remove its finalizer before the machine is deleted.
@@ -639,10 +678,12 @@ DCSMachine:
       cure: >-
         Set cdRomDatastoreName of the DCSMachineTemplate to another datastore, and delete the Machine to apply the
         change.
+      withClass: Set `placement.isoDatastore` to another datastore.
     NotFound: &not-found
       waits: user
       cause: The site does not have an object that is needed.
       cure: Create the object that the message names in DCS, or correct its name in the spec.
+      withClass: Create the object that the message names in DCS, or correct its name in `placement` or the pool.
     Ambiguous:
       waits: user
       cause: Several objects of the site have the same name.
@@ -654,6 +695,7 @@ DCSMachine:
       cure: >-
         Free capacity at the site. Or select another datastore or compute cluster, and delete the Machine to apply the
         change.
+      withClass: Free capacity at the site, or select another datastore or compute cluster in `placement`.
     PlacementFailed: &placement
       waits: site
       cause: No host of the compute cluster can run the VM with its disks and networks.
@@ -763,6 +805,7 @@ DCSIpHostnamePool:
       cure: >-
         Use a DCSMachineTemplate with fewer data disks, or replace the pool entry with an entry whose disk has a lower
         slot.
+      withClass: Use fewer `disks` or `extraDisks`, or replace the pool entry with an entry whose disk has a lower slot.
     SequenceTaken:
       waits: user
       cause: Another disk of the VM is at the position (sequence number) that the persistent disk needs.
@@ -964,6 +1007,7 @@ KubeadmControlPlane:
           waits: user
           cause: etcd must be upgraded before Kubernetes.
           cure: Upgrade etcd as the message describes.
+          withClass: Correct `controlPlaneArguments.etcd` as the message describes.
     WaitingForRolloutDecision: *rollout-decision
     RolloutBlocked: *rollout-blocked
     InternalError: *log
@@ -1118,6 +1162,7 @@ Machine:
           cure: >-
             Create a DCSMachineTemplate whose VM template has the desired version, and set it in the Machine's
             MachineDeployment or control plane.
+          withClass: Name a VM template with the desired version in `versions[].vmTemplate`.
         Node.status.nodeInfo.kubeletVersion: *other-kubelet
     UpToDateUnknown: {waits: others, cause: It is unknown whether the Machine has the desired spec.}
     InternalError: *log
@@ -1155,6 +1200,9 @@ Machine:
       cure: >-
         Read the conditions of the DCSMachine. If the site needs more time, increase nodeStartupTimeoutSeconds of the
         MachineHealthCheck.
+      withClass: >-
+        Read the conditions of the DCSMachine. If the site needs more time, set
+        healthCheck.checks.nodeStartupTimeoutSeconds of the group in the cluster's file.
     HasRemediateAnnotation: {waits: time, cause: A user requested the replacement of the Machine.}
   InfrastructureReady:
     Ready: The infrastructure is ready.
@@ -1231,6 +1279,9 @@ Machine:
       minutes: 10
       cause: The Node is being drained.
       cure: Check the Pods in the message. To limit the wait, set spec.deletion.nodeDrainTimeoutSeconds of the Machine.
+      withClass: >-
+        Check the Pods in the message. To limit the wait, set deletion.nodeDrainTimeoutSeconds of the group in the
+        cluster's file.
       messages:
         violate the pod's disruption budget:
           waits: workload
@@ -1295,10 +1346,14 @@ Cluster:
       waits: user
       cause: The topology cannot be applied.
       cure: Correct the Cluster or its ClusterClass as the message describes.
+      withClass: >-
+        Correct the cluster's file as the message describes. If a part of the class is missing, apply the file of the
+        class in this namespace again.
     ClusterClassNotReconciled:
       waits: user
       cause: The ClusterClass has an error.
       cure: Read the conditions of the ClusterClass.
+      withClass: Apply the file of the class in this namespace again, and read the conditions of the ClusterClass.
     LifecycleHookBlocking:
       waits: user
       cause: A runtime extension blocks the next step.
@@ -1336,3 +1391,6 @@ MachineHealthCheck:
       waits: user
       cause: 'More Machines are unhealthy than the MachineHealthCheck permits, so none is replaced.'
       cure: Find and repair the common cause of the failures, or change remediation.triggerIf of the MachineHealthCheck.
+      withClass: >-
+        Find and repair the common cause of the failures, or set healthCheck.remediation.triggerIf of the group in the
+        cluster's file.

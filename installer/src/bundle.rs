@@ -9,62 +9,12 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::digest;
+use formats::bundle::{INDEX, Index, Provider, ProviderKind};
 use local_cluster::process::Programs;
-use serde::{Deserialize, Serialize};
 
-pub const INDEX: &str = "bundle.json";
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Bundle {
-    #[serde(skip)]
     pub root: PathBuf,
-    /// Name of the files of the node image without their endings, and of its VM template.
-    pub node_image: String,
-    /// Version of cert-manager.
-    pub cert_manager: String,
-    pub providers: Vec<Provider>,
-}
-
-/// A package for clusterctl.
-#[derive(Deserialize)]
-pub struct Provider {
-    /// Name in the configuration of clusterctl.
-    pub name: String,
-    pub kind: ProviderKind,
-    /// Directory in the repository.
-    pub label: String,
-    pub version: String,
-    /// File with its objects.
-    pub components: String,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
-pub enum ProviderKind {
-    #[serde(rename = "CoreProvider")]
-    Core,
-    #[serde(rename = "BootstrapProvider")]
-    Bootstrap,
-    #[serde(rename = "ControlPlaneProvider")]
-    ControlPlane,
-    #[serde(rename = "InfrastructureProvider")]
-    Infrastructure,
-    #[serde(rename = "AddonProvider")]
-    AddOn,
-}
-
-impl Provider {
-    /// Returns the argument with which `clusterctl init` installs this version.
-    pub fn argument(&self) -> String {
-        let flag = match self.kind {
-            ProviderKind::Core => "core",
-            ProviderKind::Bootstrap => "bootstrap",
-            ProviderKind::ControlPlane => "control-plane",
-            ProviderKind::Infrastructure => "infrastructure",
-            ProviderKind::AddOn => "addon",
-        };
-        format!("--{flag}={}:{}", self.name, self.version)
-    }
+    pub index: Index,
 }
 
 impl Bundle {
@@ -79,7 +29,7 @@ impl Bundle {
         })?;
         Ok(Self {
             root,
-            ..serde_json::from_slice(&index).context(INDEX)?
+            index: serde_json::from_slice(&index).context(INDEX)?,
         })
     }
 
@@ -89,7 +39,8 @@ impl Bundle {
 
     /// Returns the providers that every management cluster needs.
     pub fn required_providers(&self) -> impl Iterator<Item = &Provider> {
-        self.providers
+        self.index
+            .providers
             .iter()
             .filter(|provider| provider.kind != ProviderKind::AddOn)
     }
@@ -98,7 +49,7 @@ impl Bundle {
     pub fn node_image_files(&self) -> [PathBuf; 3] {
         ["-vda.vhd", ".mf", ".ovf"].map(|ending| {
             self.root
-                .join(format!("node-image/{}{ending}", self.node_image))
+                .join(format!("node-image/{}{ending}", self.index.node_image))
         })
     }
 

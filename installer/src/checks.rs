@@ -91,7 +91,7 @@ impl<'a> Checks<'a> {
     }
 
     /// Adds what creating the cluster needs. Only the temporary cluster can validate its file.
-    pub async fn add_cluster(&mut self, session: &mut Session<'a>) {
+    pub async fn add_cluster(&mut self, session: &mut Session<'a>, logins: &Logins) {
         let Installation {
             folder, cluster, ..
         } = self.installation;
@@ -116,7 +116,7 @@ impl<'a> Checks<'a> {
             "temporary management cluster",
             session.active_temporary().await,
         ) {
-            let planned = self.plan(&temporary).await;
+            let planned = self.plan(&temporary, logins).await;
             for blocker in self.note(CLUSTER_FILE, planned).unwrap_or_default() {
                 self.problems
                     .push(format!("{CLUSTER_FILE}: {}", blocker.message));
@@ -230,11 +230,26 @@ impl<'a> Checks<'a> {
         }
     }
 
+    /// Returns the Secrets that `up` will write. A mistyped password must not reach the provider.
+    fn secrets(&self, logins: &Logins) -> String {
+        let cluster = &self.installation.cluster;
+        let of_site = Adapter::new(self.installation, &logins.site).secret;
+        let pull = logins.pull.as_ref().zip(cluster.registry_login_secret());
+        let of_registry = pull.map(|(login, name)| login.registry_secret(name));
+        let mut secrets = vec![of_site];
+        secrets.extend(of_registry);
+        for secret in &mut secrets {
+            secret.metadata.namespace = Some(cluster.namespace.clone());
+        }
+        json!({"items": secrets}).to_string()
+    }
+
     /// Returns what `kubectl basalt plan` finds if the site has the node image.
-    async fn plan(&self, temporary: &Kubernetes<'_>) -> Result<Vec<Blocker>> {
+    async fn plan(&self, temporary: &Kubernetes<'_>, logins: &Logins) -> Result<Vec<Blocker>> {
         #[derive(Deserialize)]
         struct Plan {
             blockers: Vec<Blocker>,
+            warnings: Vec<String>,
         }
 
         let Installation { bundle, folder, .. } = self.installation;
@@ -243,12 +258,19 @@ impl<'a> Checks<'a> {
         plan.args(["plan", "--output=json", "--filename", CLUSTER_FILE]);
         let mut inventory = self.inventory.clone();
         if let Some(templates) = &mut inventory.vm_templates {
-            templates.push(bundle.node_image.clone());
+            templates.push(bundle.index.node_image.clone());
             let file = folder.temporary().join("inventory.json");
             folder::replace(&file, serde_json::to_vec(&inventory)?)?;
             plan.arg("--inventory").arg(file);
         }
-        Ok(adapter::json::<Plan>(&mut plan, &[]).await?.blockers)
+        let secrets = self.secrets(logins);
+        let plan: Plan = adapter::json(plan.arg("--filename=-"), secrets.as_bytes()).await?;
+        for warning in plan.warnings {
+            self.installation
+                .screen
+                .detail(&format!("warning: {warning}"));
+        }
+        Ok(plan.blockers)
     }
 }
 

@@ -103,7 +103,7 @@ fn write_packages(
             .context("the path is not absolute")
     };
     let mut providers = Vec::new();
-    for provider in &bundle.providers {
+    for provider in &bundle.index.providers {
         copy(format!(
             "repository/{}/{}",
             provider.label, provider.version
@@ -114,7 +114,7 @@ fn write_packages(
         ))?;
         providers.push(json!({"name": provider.name, "type": provider.kind, "url": url}));
     }
-    let version = &bundle.cert_manager;
+    let version = &bundle.index.cert_manager;
     copy(format!("cert-manager/{version}"))?;
     let cert_manager = url(format!("cert-manager/{version}/cert-manager.yaml"))?;
     let share = &settings.share.address;

@@ -42,7 +42,7 @@ pub async fn run(installation: &Installation) -> Result<()> {
 Clusters can now use the VM template {}. To see the new providers:
     . {folder}/env
     clusterctl upgrade plan --config {folder}/clusterctl.yaml",
-        bundle.node_image
+        bundle.index.node_image
     ));
     Ok(())
 }

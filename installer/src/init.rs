@@ -70,7 +70,7 @@ pub async fn run(bundle: &Bundle, options: &Init) -> Result<()> {
     if flags.vm_template.is_none() {
         templates.clear();
     }
-    templates.push(bundle.node_image.clone());
+    templates.push(bundle.index.node_image.clone());
 
     let share = share(&mut interview, options)?;
     let mut registry = Registry::collect(&mut interview, flags)?;

@@ -10,6 +10,7 @@
 // Files and the terminal.
 mod arguments;
 mod bundle;
+mod class;
 mod cluster_file;
 mod deployments;
 mod folder;

@@ -21,7 +21,7 @@ pub async fn import(adapter: &Adapter<'_>, inventory: &Inventory) -> Result<()> 
         screen,
         ..
     } = adapter.installation;
-    let name = &bundle.node_image;
+    let name = &bundle.index.node_image;
     let directory = &settings.share.directory;
     let files = bundle.node_image_files();
     let missing: Vec<_> = files

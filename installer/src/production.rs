@@ -9,7 +9,7 @@ use kube::{
 
 use crate::{
     adapter::Adapter,
-    backups, kubeconfig,
+    backups, class, kubeconfig,
     kubernetes::Kubernetes,
     logins::Logins,
     protection, providers,
@@ -29,6 +29,7 @@ pub async fn finish(session: &mut Session<'_>, logins: &Logins, store: &Store<'_
         kubeconfig::save(&own).await?;
         apply_logins(&own, logins).await?;
         providers::install(&own).await?;
+        waiting::retry(screen, async || class::upgrade(&own).await).await?;
         waiting::retry(screen, async || protection::add(&own).await).await?;
         waiting::retry(screen, async || announce_login(&own).await).await?;
         backups::configure(&own, store).await?;

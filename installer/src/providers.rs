@@ -79,7 +79,7 @@ async fn apply(own: &Kubernetes<'_>) -> Result<()> {
     }
     let mut missing = Vec::new();
     let mut older = Vec::new();
-    for provider in &own.installation.bundle.providers {
+    for provider in &own.installation.bundle.index.providers {
         match installed
             .iter()
             .find(|found| found.name_any() == provider.label)

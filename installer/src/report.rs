@@ -16,7 +16,6 @@ use local_cluster::process;
 
 use crate::{
     adapter::{self, Adapter},
-    bundle,
     installation::Installation,
     kubernetes::Kubernetes,
     state,
@@ -57,7 +56,10 @@ pub async fn write(
     }
     support::add_site(archive, "site.json", site(adapter, &objects).await);
 
-    archive.add(bundle::INDEX, end_of(&bundle.root.join(bundle::INDEX)));
+    archive.add(
+        formats::bundle::INDEX,
+        end_of(&bundle.root.join(formats::bundle::INDEX)),
+    );
     archive.add(state::FILE, end_of(&folder.private.join(state::FILE)));
     for log in fs::read_dir(folder.logs())? {
         let log = log?;

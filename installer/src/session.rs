@@ -1,7 +1,7 @@
 //! One run of a command. However it ends, its processes are stopped, and a failure leaves a report.
 
 use anyhow::{Result, anyhow, bail, ensure};
-use kubectl_basalt::support::Archive;
+use kubectl_basalt::{access::outage, support::Archive};
 
 use crate::{
     adapter::Adapter,
@@ -85,7 +85,7 @@ impl<'a> Session<'a> {
             }
             // The target of a move must list every provider that the user has added.
             (None, Phase::SelfManaged) => {
-                Temporary::create(installation, bundle.providers.iter()).await?
+                Temporary::create(installation, bundle.index.providers.iter()).await?
             }
             (None, Phase::Creating | Phase::MovingIn | Phase::MovingOut | Phase::Deleting) => {
                 Temporary::resume(installation).await?
@@ -138,7 +138,8 @@ impl<'a> Session<'a> {
             Err(error) => format!("There is no report: {error:#}."),
         };
         self.stop().await;
-        bail!("{error:#}\n\nThe same command continues from here. {report}")
+        let error = outage::describe(&error);
+        bail!("{error}\n\nThe same command continues from here. {report}")
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{fs, ops::Range, time::Duration};
 
 use anyhow::{Result, bail, ensure};
+use formats::bundle::Provider;
 use local_cluster::{
     management::{Management, Settings},
     managers::Installed,
@@ -11,10 +12,7 @@ use local_cluster::{
     providers::{ALL, BACKUP, BOOTSTRAP, DCS},
 };
 
-use crate::{
-    adapter, bundle::Provider, configuration, folder, installation::Installation,
-    kubernetes::Kubernetes,
-};
+use crate::{adapter, configuration, folder, installation::Installation, kubernetes::Kubernetes};
 
 const PORTS: Range<u16> = 16_000..20_000;
 

@@ -109,14 +109,14 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins, store: &Store<'_>) 
         let mut checks = Checks::of_import(session, logins).await?;
         checks.add_settings(logins, store).await;
         if session.state.phase != Phase::SelfManaged {
-            checks.add_cluster(session).await;
+            checks.add_cluster(session, logins).await;
         }
         checks.finish()
     };
     let inventory = screen.stage("Checking", checked).await?;
     import::publish_release(installation, logins).await?;
     let adapter = Adapter::new(installation, &logins.site);
-    if cluster.vm_template() == Some(&bundle.node_image) {
+    if cluster.vm_template() == Some(&bundle.index.node_image) {
         screen
             .stage(
                 "Importing the node image",

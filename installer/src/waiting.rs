@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use kubectl_basalt::{
-    access::{outage::OUTAGE, read},
+    access::{
+        outage::{self, OUTAGE},
+        read,
+    },
     object::{ObjectReference, Objects, is_true},
     registry::Registry,
     report::Report,
@@ -105,7 +108,7 @@ pub async fn retry<T>(screen: &Screen, mut work: impl AsyncFnMut() -> Result<T>)
         };
         screen.log(&format!("{error:#}"));
         if shown.elapsed() > SHOW_FAILURE_EVERY {
-            screen.detail(&format!("trying again: {error:#}"));
+            screen.detail(&format!("trying again: {}", outage::describe(&error)));
             shown = Instant::now();
         }
         tokio::time::sleep(INTERVAL).await;

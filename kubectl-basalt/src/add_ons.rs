@@ -22,7 +22,7 @@ struct AddOn {
     value: &'static str,
 }
 
-const ADD_ONS: [AddOn; 4] = [
+const ADD_ONS: [AddOn; 5] = [
     AddOn {
         name: "flannel",
         label: "network-plugin",
@@ -41,6 +41,11 @@ const ADD_ONS: [AddOn; 4] = [
     AddOn {
         name: "network-policies",
         label: "network-policies",
+        value: "true",
+    },
+    AddOn {
+        name: "metrics-server",
+        label: "metrics-server",
         value: "true",
     },
 ];
@@ -119,7 +124,7 @@ pub fn problems(objects: &Objects, cluster: &DynamicObject) -> Vec<String> {
                 .filter_map(|set| required(set, &version_label))
                 .collect();
             let cure = if versions.is_empty() {
-                "apply the file of the class in this namespace".to_owned()
+                "apply the file of the class from this release in this namespace".to_owned()
             } else {
                 format!("set the label {version_label} to {}", versions.join(" or "))
             };

@@ -326,9 +326,13 @@ pub struct New {
 
 #[derive(Args)]
 pub struct Plan {
-    /// File with a Cluster and its pools, or `-` for standard input
-    #[arg(short, long, value_name = "FILE")]
-    pub filename: PathBuf,
+    /// File with a Cluster and its pools, a directory of such files, or `-` for standard input. Can
+    /// be repeated
+    #[arg(short, long, value_name = "FILE", required = true)]
+    pub filename: Vec<PathBuf>,
+    /// Also read the directories in a directory
+    #[arg(short = 'R', long)]
+    pub recursive: bool,
     #[command(flatten)]
     pub site: Site,
     /// Format of the output

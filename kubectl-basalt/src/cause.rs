@@ -18,6 +18,7 @@ use serde::Serialize;
 
 pub use self::site::SitePart;
 use crate::{
+    class,
     cluster::{ClusterView, Group, MachineView, last_change, pool_name},
     object::{Condition, ObjectReference, condition, deleted, is_true, number},
     registry::{Actor, Registry},
@@ -90,6 +91,8 @@ pub struct Finding {
     /// Names of the Machines that have the problem.
     pub machines: BTreeSet<String>,
     #[serde(skip)]
+    cure_with_class: Option<String>,
+    #[serde(skip)]
     state: State,
     #[serde(skip)]
     rank: Rank,
@@ -145,6 +148,11 @@ impl Explainer<'_> {
         let is_moving = found.iter().any(|finding| finding.state == State::Moving);
         if !is_blocked && !is_moving && !is_done(view) {
             found.push(self.unexplained(view));
+        }
+        if class::name_of(view.object) == class::NAME {
+            for finding in &mut found {
+                finding.cure = finding.cure_with_class.take().or(finding.cure.take());
+            }
         }
         let (mut blockers, others): (Vec<_>, Vec<_>) = found
             .into_iter()
@@ -509,6 +517,7 @@ impl Finding {
             waits_for: Actor::Unknown,
             cause: String::new(),
             cure: None,
+            cure_with_class: None,
             next_try: None,
             held_up_by: None,
             holds_up: Vec::new(),

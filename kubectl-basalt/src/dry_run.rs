@@ -2,9 +2,10 @@
 
 use anyhow::{Context, Result};
 use kube::{
-    Api, Client, Error, ResourceExt,
+    Api, Client, ResourceExt,
     api::{Patch, PatchParams},
-    core::{DynamicObject, GroupVersionKind, Request, params::GetParams},
+    client::Body,
+    core::{DynamicObject, GroupVersionKind, Request, Status, params::GetParams},
     discovery::{self, Scope},
 };
 use kubectl_basalt::{
@@ -14,7 +15,7 @@ use kubectl_basalt::{
     object::kind,
     plan::{
         Change, refusal,
-        settings::{LAST_APPLIED, merge_patch},
+        settings::{self, LAST_APPLIED, merge_patch},
     },
     spelling,
 };
@@ -22,6 +23,8 @@ use serde_json::{Value, json};
 
 /// Field manager of core Cluster API, which applies its own fields of a Cluster.
 const TOPOLOGY_MANAGER: &str = "capi-topology";
+/// Field manager of `kubectl apply` without `--server-side`.
+const CLIENT_SIDE_MANAGER: &str = "kubectl-client-side-apply";
 
 /// The answer of the API server.
 pub enum Outcome {
@@ -60,34 +63,82 @@ pub async fn apply(client: &Client, namespace: &str, document: &Document) -> Res
     };
     let name = document.object.name_any();
     let before = api.get_opt(&name).await?;
-    let (parameters, patch) = request(before.as_ref(), written.clone())?;
-    match api
-        .patch(&name, &parameters.dry_run().validation_strict(), &patch)
-        .await
-    {
-        Ok(after) => Ok(Outcome::Accepted(Box::new(Change { before, after }))),
-        Err(Error::Api(status)) => {
-            // Without the schemas, the message of the API server remains.
-            let mut problems = misspellings(client, &written).await.unwrap_or_default();
-            if problems.is_empty() {
-                problems = refusal::describe(kind(&document.object), &status);
+    let mut results = Vec::new();
+    for (parameters, patch) in requests(before.as_ref(), &written)? {
+        let parameters = parameters.dry_run().validation_strict();
+        let request = Request::new(api.resource_url()).patch(&name, &parameters, &patch)?;
+        match send(client, request.map(Body::from)).await? {
+            Ok(stored) => results.push(stored),
+            // The user may never use the tool of the second request again.
+            Err(_) if !results.is_empty() => {}
+            Err(status) => {
+                // Without the schemas, the message of the API server remains.
+                let mut problems = misspellings(client, &written).await.unwrap_or_default();
+                if problems.is_empty() {
+                    problems = refusal::describe(kind(&document.object), &status);
+                }
+                return Ok(Outcome::Refused(problems));
             }
-            Ok(Outcome::Refused(problems))
         }
-        Err(error) => Err(error.into()),
     }
+    let differs = |one: Option<&DynamicObject>, other: &Stored| {
+        !settings::changed(one, &other.object).is_empty()
+    };
+    let depends_on_tool = matches!(&results[..], [one, other] if differs(Some(&one.object), other));
+    // "Already applied" must hold for both tools.
+    results.sort_by_key(|stored| !differs(before.as_ref(), stored));
+    let Stored { object, warnings } = results.into_iter().next().context("no request")?;
+    Ok(Outcome::Accepted(Box::new(Change {
+        before,
+        after: object,
+        warnings,
+        depends_on_tool,
+    })))
 }
 
-/// Returns the request of the tool that has applied the object before. Only that request removes
-/// the fields that the file no longer has.
-fn request(
+/// What the API server would store.
+struct Stored {
+    object: DynamicObject,
+    warnings: Vec<String>,
+}
+
+/// The methods of `Api` drop the headers, which have the warnings.
+async fn send(client: &Client, request: http::Request<Body>) -> Result<Result<Stored, Status>> {
+    let (head, body) = client.send(request).await?.into_parts();
+    let body = body.collect_bytes().await?;
+    if !head.status.is_success() {
+        let status = serde_json::from_slice(&body)
+            .with_context(|| format!("the API server answers {}", head.status))?;
+        return Ok(Err(status));
+    }
+    let headers = head.headers.get_all(http::header::WARNING).iter();
+    let warnings = headers.map(|header| {
+        let text = String::from_utf8_lossy(header.as_bytes());
+        let quoted = text.trim_start_matches("299 - ");
+        serde_json::from_str(quoted).unwrap_or_else(|_| quoted.to_owned())
+    });
+    Ok(Ok(Stored {
+        object: serde_json::from_slice(&body)?,
+        warnings: warnings.collect(),
+    }))
+}
+
+/// Returns the request of each tool that has applied the object before, that of the last one first.
+/// Only such a request removes the fields that the file no longer has.
+fn requests(
     before: Option<&DynamicObject>,
-    mut written: Value,
-) -> Result<(PatchParams, Patch<Value>)> {
-    let Some(before) = before else {
-        return Ok((PatchParams::apply("kubectl"), Patch::Apply(written)));
+    written: &Value,
+) -> Result<Vec<(PatchParams, Patch<Value>)>> {
+    let server_side = |manager| {
+        (
+            PatchParams::apply(manager).force(),
+            Patch::Apply(written.clone()),
+        )
     };
-    let server_side = before
+    let Some(before) = before else {
+        return Ok(vec![server_side("kubectl")]);
+    };
+    let last_server_side = before
         .managed_fields()
         .iter()
         .filter(|entry| entry.operation.as_deref() == Some("Apply") && entry.subresource.is_none())
@@ -99,13 +150,27 @@ fn request(
         })
         .filter(|entry| entry.manager.as_deref() != Some(TOPOLOGY_MANAGER))
         .max_by_key(|entry| &entry.time);
-    if let Some(manager) = server_side.and_then(|entry| entry.manager.as_deref()) {
-        return Ok((PatchParams::apply(manager).force(), Patch::Apply(written)));
+    let Some(applied) = last_server_side else {
+        return Ok(vec![client_side(before, written)?]);
+    };
+    let mut requests = vec![server_side(applied.manager.as_deref().unwrap_or_default())];
+    let mut entries = before.managed_fields().iter();
+    if let Some(entry) = entries.find(|entry| entry.manager.as_deref() == Some(CLIENT_SIDE_MANAGER))
+    {
+        requests.insert(
+            usize::from(entry.time < applied.time),
+            client_side(before, written)?,
+        );
     }
+    Ok(requests)
+}
+
+fn client_side(before: &DynamicObject, written: &Value) -> Result<(PatchParams, Patch<Value>)> {
     let last_applied = before
         .annotations()
         .get(LAST_APPLIED)
         .map_or("null", String::as_str);
+    let mut written = written.clone();
     // kubectl always sends annotations, so it never removes those of others.
     if written["metadata"]["annotations"].is_null() {
         written["metadata"]["annotations"] = json!({});

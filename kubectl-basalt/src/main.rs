@@ -48,7 +48,7 @@ async fn main() -> ExitCode {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             let error = outage::explain(error, &arguments.connection).await;
-            eprintln!("error: {error:#}");
+            eprintln!("error: {}", outage::describe(&error));
             ExitCode::from(UNREADABLE)
         }
     }

@@ -1,6 +1,6 @@
 //! Reads files with Kubernetes objects, as people write them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use kube::{ResourceExt, core::DynamicObject};
@@ -10,9 +10,15 @@ use crate::{object::ObjectReference, spelling};
 
 /// Returns the documents of a file in YAML or JSON. A list is replaced by its items.
 pub fn documents(text: &str) -> Result<Vec<Value>> {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text.trim_start_matches('\u{feff}'))
+    let text = text.trim_start_matches('\u{feff}');
+    // YAML cannot have several objects of JSON in a row, as `jq` prints them.
+    let as_json = serde_json::Deserializer::from_str(text).into_iter();
+    let documents: Vec<Value> = match as_json.collect::<Result<Vec<_>, _>>() {
+        Ok(stream) if stream.len() > 1 => stream,
         // The excerpt of the file could show a Secret.
-        .map_err(|error| anyhow!("{}", error.without_snippet()))?;
+        _ => serde_saphyr::from_multiple(text)
+            .map_err(|error| anyhow!("{}", error.without_snippet()))?,
+    };
     let documents = documents
         .into_iter()
         .flat_map(|document| match document.get("items") {
@@ -33,19 +39,38 @@ pub struct Document {
 
 /// Returns the objects of a file. Each document must be one, and none may occur twice.
 pub fn objects(text: &str) -> Result<Vec<Document>> {
-    let mut seen = BTreeSet::new();
-    let mut objects = Vec::new();
-    for (written, number) in documents(text)?.into_iter().zip(1..) {
-        let object = object(&written).with_context(|| format!("document {number}"))?;
-        let reference = ObjectReference::of(&object);
+    let objects = any_objects(text)?;
+    ensure!(!objects.is_empty(), "it has no Kubernetes objects");
+    ensure_unique(&objects)?;
+    Ok(objects)
+}
+
+/// Returns the objects of one of several files.
+pub fn any_objects(text: &str) -> Result<Vec<Document>> {
+    let numbered = documents(text)?.into_iter().zip(1..);
+    numbered
+        .map(|(written, number)| {
+            let object = object(&written).with_context(|| format!("document {number}"))?;
+            Ok(Document { written, object })
+        })
+        .collect()
+}
+
+/// Fails if an object occurs twice. One without a namespace may be in that of the other.
+pub fn ensure_unique(documents: &[Document]) -> Result<()> {
+    let mut seen: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for document in documents {
+        let reference = ObjectReference::of(&document.object);
+        let own = &reference.namespace;
+        let namespaces = seen.entry(reference.to_string()).or_default();
+        let is_same = |other: &String| other == own || other.is_empty() || own.is_empty();
         ensure!(
-            seen.insert(reference.to_string()),
+            !namespaces.iter().any(is_same),
             "{reference} occurs twice; remove one"
         );
-        objects.push(Document { written, object });
+        namespaces.push(reference.namespace);
     }
-    ensure!(!objects.is_empty(), "it has no Kubernetes objects");
-    Ok(objects)
+    Ok(())
 }
 
 fn object(written: &Value) -> Result<DynamicObject> {

@@ -7,11 +7,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use kube::ResourceExt;
+use kube::{Api, ResourceExt, core::DynamicObject};
 use kubectl_basalt::{
-    access::{read::Target, terminal},
+    access::{
+        read::{self, Target},
+        terminal,
+    },
     class,
-    inventory::SiteFacts,
+    inventory::{self, SiteFacts},
     new::{self, Ask, Model},
     orphans::Login,
 };
@@ -30,6 +33,9 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
         !path.exists(),
         "{file} exists; edit it, or name another file with --filename"
     );
+    if let Ok(target) = &target {
+        ensure_unused_name(target, &flags.name).await?;
+    }
     // Another login can belong to another site.
     let has_login = flags.identity.is_some() || flags.credentials_secret.is_some();
     let model = match (&target, options.like.as_deref()) {
@@ -73,9 +79,10 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
         .is_terminal()
         .then_some::<Ask<'_>>(&mut on_terminal);
     let additions = model.as_ref().map(Model::additions).unwrap_or_default();
+    let limits = site.identity.and_then(|identity| identity.spec.limits);
     let text = new::file(
         flags,
-        &site.limits.allowed().or(site.inventory),
+        &inventory::allowed(&limits.unwrap_or_default()).or(site.inventory),
         additions,
         ask,
     )?;
@@ -94,4 +101,17 @@ pub async fn run(target: Result<Target>, options: &New) -> Result<u8> {
     println!("  kubectl apply --filename {file}{namespace}");
     println!("  kubectl basalt why {} --watch{namespace}", flags.name);
     Ok(0)
+}
+
+/// The file would rewrite the Cluster and its pools. A management cluster that cannot be read is
+/// reported later.
+async fn ensure_unused_name(target: &Target, name: &str) -> Result<()> {
+    let Target { client, namespace } = target;
+    let resource = read::CLUSTER.resource(read::CLUSTER.version);
+    let api = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource);
+    ensure!(
+        !matches!(api.get_metadata_opt(name).await, Ok(Some(_))),
+        "the cluster {namespace}/{name} exists; edit its file, or choose another name"
+    );
+    Ok(())
 }

@@ -1,15 +1,20 @@
-//! `kubectl basalt plan`: collects the facts for a file, and prints the plan.
+//! `kubectl basalt plan`: collects the facts for files, and prints the plan.
 
-use std::{collections::btree_map::Entry, fs, io, path::Path};
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use anyhow::{Context, Result, bail, ensure};
+use dcs_api::class::Group;
 use jiff::Timestamp;
-use kube::ResourceExt;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, ResourceExt};
 use kubectl_basalt::{
-    access::read::{self, Target},
-    manifest::{self, Document},
+    access::{
+        files,
+        read::{self, Target},
+    },
+    manifest::Document,
     object::{ObjectReference, kind},
-    plan::{self, Facts, Obstacle, Plan},
+    plan::{self, Change, Facts, Obstacle, Plan, StoredSecret},
 };
 
 use crate::{
@@ -19,48 +24,46 @@ use crate::{
 };
 
 /// Prints the plan. `requested` is the value of `--namespace`.
-pub async fn run(
-    mut target: Target,
-    requested: Option<&str>,
-    options: &arguments::Plan,
-) -> Result<u8> {
-    let file = options.filename.display();
-    let documents = documents(&options.filename).with_context(|| format!("cannot read {file}"))?;
-    if let Some(named) = manifest::namespace(&documents)
-        .with_context(|| file.to_string())?
-        .filter(|named| *named != target.namespace)
-    {
+pub async fn run(target: Target, requested: Option<&str>, options: &arguments::Plan) -> Result<u8> {
+    let documents = files::objects(&options.filename, options.recursive)?;
+    let mut all = Plan::default();
+    for (namespace, documents) in by_namespace(documents, &target.namespace)? {
         ensure!(
-            requested.is_none(),
-            "{file} names the namespace {named}, and --namespace another one"
+            requested.is_none_or(|requested| requested == namespace),
+            "the file names the namespace {namespace}, and --namespace another one"
         );
-        // kubectl would create such an object in the namespace of the kubeconfig.
-        let mut others = documents.iter().map(|document| &document.object);
-        if let Some(object) =
-            others.find(|object| object.namespace().is_none() && kind(object) != "Namespace")
-        {
-            bail!(
-                "{file}: {} lacks the namespace {named} of the other objects",
-                ObjectReference::of(object)
-            );
-        }
-        target.namespace = named;
+        let client = target.client.clone();
+        all.append(plan(&Target { client, namespace }, &documents, options).await?);
     }
-    let plan = plan(&target, &documents, options).await?;
     match options.output {
-        Output::Json => println!("{}", serde_json::to_string_pretty(&plan)?),
-        Output::Text => print!("{plan}"),
+        Output::Json => println!("{}", serde_json::to_string_pretty(&all)?),
+        Output::Text => print!("{all}"),
     }
-    Ok(plan.exit_code())
+    Ok(all.exit_code())
 }
 
-fn documents(path: &Path) -> Result<Vec<Document>> {
-    let text = if path == Path::new("-") {
-        io::read_to_string(io::stdin())
-    } else {
-        fs::read_to_string(path)
-    };
-    manifest::objects(&text?)
+fn by_namespace(
+    documents: Vec<Document>,
+    default: &str,
+) -> Result<BTreeMap<String, Vec<Document>>> {
+    let mut objects = documents.iter().map(|document| &document.object);
+    let mut named = objects.clone().filter_map(ResourceExt::namespace);
+    let other = named.find(|named| named != default);
+    // kubectl would create such an object in the namespace of the kubeconfig.
+    if let Some(other) = &other
+        && let Some(object) =
+            objects.find(|object| object.namespace().is_none() && kind(object) != "Namespace")
+    {
+        let object = ObjectReference::of(object);
+        bail!("{object} lacks the namespace {other} of the other objects");
+    }
+    let mut grouped: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for document in documents {
+        let namespace = document.object.namespace().or(other.clone());
+        let namespace = namespace.unwrap_or_else(|| default.to_owned());
+        grouped.entry(namespace).or_default().push(document);
+    }
+    Ok(grouped)
 }
 
 async fn plan(target: &Target, documents: &[Document], options: &arguments::Plan) -> Result<Plan> {
@@ -101,5 +104,34 @@ async fn plan(target: &Target, documents: &[Document], options: &arguments::Plan
             entry.insert(site);
         }
     }
+    facts.secrets = secrets(target, &facts.changes).await;
     plan::new(&facts)
+}
+
+/// Returns the Secrets that the changed Clusters name, from the file or else from the API server.
+async fn secrets(target: &Target, changes: &[Change]) -> BTreeMap<String, StoredSecret> {
+    let keys =
+        |secret: Secret| StoredSecret::Keys(secret.data.unwrap_or_default().into_keys().collect());
+    let mut found: BTreeMap<_, _> = changes
+        .iter()
+        .filter(|change| kind(&change.after) == "Secret")
+        .filter_map(|change| {
+            Some((
+                change.after.name_any(),
+                keys(change.after.clone().try_parse().ok()?),
+            ))
+        })
+        .collect();
+    let api = Api::<Secret>::namespaced(target.client.clone(), &target.namespace);
+    for definition in changes.iter().filter_map(Change::definition) {
+        for used in definition.groups.iter().flat_map(Group::secrets) {
+            if let Entry::Vacant(entry) = found.entry(used.name.to_owned()) {
+                entry.insert(match api.get_opt(used.name).await {
+                    Ok(secret) => secret.map_or(StoredSecret::Missing, keys),
+                    Err(_) => StoredSecret::Unreadable,
+                });
+            }
+        }
+    }
+    found
 }

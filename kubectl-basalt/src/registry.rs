@@ -74,6 +74,9 @@ pub struct Problem {
     pub cause: String,
     /// What to do.
     pub cure: Option<String>,
+    /// What to do instead in a cluster of the class, whose other objects are derived.
+    #[serde(rename = "withClass")]
+    pub with_class: Option<String>,
     /// Whether the cause stops a control plane, and is named before what its Machines and the
     /// workers report.
     #[serde(default)]
@@ -104,7 +107,13 @@ impl Problem {
             (None, Actor::Nothing) => String::new(),
             (None, _) => "see the other object".to_owned(),
         };
-        format!("{} | {action}", self.cause)
+        let with_class = self.with_class.as_ref();
+        let with_class = with_class.map(|cure| format!(" **With the class:** {cure}"));
+        format!(
+            "{} | {action}{}",
+            self.cause,
+            with_class.unwrap_or_default()
+        )
     }
 }
 

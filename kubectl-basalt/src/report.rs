@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::{
     cause::{Explainer, Explanation, Finding, State},
+    class,
     cluster::{ClusterView, Group},
     object::{ObjectReference, Objects, kind},
     outdated::{self, Outdated},
@@ -39,9 +40,9 @@ pub struct ClusterReport {
     /// Machines that differ from their edited template. They do not affect the state.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outdated: Vec<Outdated>,
-    /// Whether Cluster API derives the other objects from a ClusterClass.
+    /// Whether Cluster API derives the other objects from a ClusterClass whose variables are unknown.
     #[serde(skip)]
-    pub has_class: bool,
+    pub has_other_class: bool,
     /// Summary of the objects.
     pub tree: Tree,
 }
@@ -74,7 +75,7 @@ impl Report {
                 namespace,
                 name: cluster.name_any(),
                 explanation,
-                has_class: cluster.data["spec"]["topology"].is_object(),
+                has_other_class: !["", class::NAME].contains(&class::name_of(cluster)),
                 outdated: outdated::find(objects, &view),
                 tree,
             })

@@ -16,7 +16,6 @@ use kubectl_basalt::{
     object::Objects,
     orphans::{self, Login},
 };
-use serde::Deserialize;
 
 use crate::arguments::Site;
 
@@ -41,7 +40,7 @@ pub fn saved_inventory(options: &Site) -> Result<Option<Inventory>> {
 pub async fn read(target: &Target, login: &Login, saved: Option<Inventory>) -> SiteFacts {
     let mut facts = SiteFacts::default();
     if let Login::Identity(name) = login
-        && let Err(error) = add_limits(&mut facts, target, name).await
+        && let Err(error) = add_identity(&mut facts, target, name).await
     {
         facts
             .unreadable
@@ -60,10 +59,9 @@ pub async fn read(target: &Target, login: &Login, saved: Option<Inventory>) -> S
     facts
 }
 
-async fn add_limits(facts: &mut SiteFacts, target: &Target, name: &str) -> Result<()> {
+async fn add_identity(facts: &mut SiteFacts, target: &Target, name: &str) -> Result<()> {
     let identity = sites::identity(&target.client, name).await?;
-    facts.limits = Option::deserialize(&identity.data["spec"]["limits"])?.unwrap_or_default();
-    facts.used = Option::deserialize(&identity.data["status"]["used"])?.unwrap_or_default();
+    facts.identity = Some(identity.try_parse()?);
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::object::items;
+use crate::{class, object::items};
 
 /// Returns the candidate that a word most likely stands for.
 pub fn closest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
@@ -72,7 +72,12 @@ pub fn unknown_variables(topology: &Value, class_spec: &Value) -> Vec<String> {
             let names = definitions
                 .iter()
                 .filter_map(|definition| definition["name"].as_str());
-            found.push(format!("unknown variable {name}; {}", advice(name, names)));
+            let cure = if class::MANIFEST.contains(&format!("\n  - name: {name}\n    required:")) {
+                format!("apply {}.yaml of this release first", class::NAME)
+            } else {
+                advice(name, names)
+            };
+            found.push(format!("unknown variable {name}; {cure}"));
         }
     }
     found

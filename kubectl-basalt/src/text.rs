@@ -146,7 +146,7 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
         )?;
         write_details(text, blocker, now)?;
     }
-    if cluster.has_class
+    if cluster.has_other_class
         && explanation
             .blockers
             .iter()

@@ -3,6 +3,7 @@
 
 pub mod conditions;
 pub mod crd;
+mod field_error;
 pub mod ipam;
 pub mod labels;
 pub mod messages;
@@ -11,3 +12,5 @@ pub mod paused;
 pub mod runtime;
 pub mod v1beta2;
 pub mod version;
+
+pub use field_error::FieldError;

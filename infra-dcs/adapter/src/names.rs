@@ -1,12 +1,11 @@
 //! `basalt-dcs-adapter inventory`: lists the names that the file of a cluster can use.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
 use clap::Args;
 use dcs_proto::MachineError;
+use formats::Inventory;
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
@@ -39,55 +38,40 @@ pub async fn run(options: &Options, sessions: &Sessions) -> Result<(), String> {
         .open(request)
         .await
         .map_err(|error| error.to_string())?;
-    let lists = read(&session).await.map_err(|error| error.to_string())?;
+    let lists = json!(read(&session).await.map_err(|error| error.to_string())?);
     match options.output {
-        Output::Json => print(&json!(lists)),
+        Output::Json => print(&lists),
         Output::Text => {
-            for (kind, names) in lists {
-                print(&format!("{kind:<18} {}", Vec::from_iter(names).join(", ")));
+            for (kind, names) in lists.as_object().into_iter().flatten() {
+                let names = Vec::<&str>::deserialize(names).unwrap_or_default();
+                print(&format!("{kind:<18} {}", names.join(", ")));
             }
         }
     }
     Ok(())
 }
 
-/// Returns the names under the keys that the limits of an identity have.
-async fn read(session: &Session) -> Result<BTreeMap<&'static str, BTreeSet<String>>, MachineError> {
-    let names = |objects: Vec<NamedObject>| objects.into_iter().map(|object| object.name).collect();
+async fn read(session: &Session) -> Result<Inventory, MachineError> {
+    let names = |objects: Vec<NamedObject>| sorted(objects.into_iter().map(|object| object.name));
     let datastores = inventory::datastores(session, &[]).await?;
     let datastore_clusters = datastores
         .iter()
-        .filter_map(|store| store.datastore_cluster_name.clone());
+        .filter_map(|store| store.datastore_cluster_name.clone())
+        .filter(|name| !name.is_empty());
     let port_groups = inventory::port_groups(session).await?;
-    let mut lists = BTreeMap::from([
-        ("vmTemplates", names(inventory::templates(session).await?)),
-        (
-            "computeClusters",
-            names(inventory::compute_clusters(session).await?),
-        ),
-        (
-            "portGroups",
-            port_groups
-                .into_iter()
-                .map(|network| network.name)
-                .collect(),
-        ),
-        (
-            "datastoreClusters",
-            datastore_clusters.filter(|name| !name.is_empty()).collect(),
-        ),
-        (
-            "datastores",
-            datastores.into_iter().map(|store| store.name).collect(),
-        ),
-    ]);
-    lists.extend(
-        with_drs(session)
-            .await
-            .map(|names| ("drsComputeClusters", names)),
-    );
-    lists.extend(folders(session).await.map(|paths| ("folders", paths)));
-    Ok(lists)
+    Ok(Inventory {
+        vm_templates: Some(names(inventory::templates(session).await?)),
+        compute_clusters: Some(names(inventory::compute_clusters(session).await?)),
+        drs_compute_clusters: with_drs(session).await.map(sorted),
+        folders: folders(session).await.map(sorted),
+        port_groups: Some(sorted(port_groups.into_iter().map(|network| network.name))),
+        datastore_clusters: Some(sorted(datastore_clusters)),
+        datastores: Some(sorted(datastores.into_iter().map(|store| store.name))),
+    })
+}
+
+fn sorted(names: impl IntoIterator<Item = String>) -> Vec<String> {
+    BTreeSet::from_iter(names).into_iter().collect()
 }
 
 /// Returns the compute clusters that can keep three VMs on different hosts, if that is known.

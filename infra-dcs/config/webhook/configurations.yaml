@@ -5,6 +5,30 @@ metadata:
   annotations:
     cert-manager.io/inject-ca-from: capdcs-system/capdcs-serving-cert
 webhooks:
+# It only reports earlier what the others check again, so a Cluster can be changed while the provider is down.
+- name: validation.cluster.infrastructure.cluster.x-k8s.io
+  admissionReviewVersions: [v1]
+  clientConfig:
+    service:
+      name: capdcs-webhook-service
+      namespace: capdcs-system
+      path: /validate-cluster-x-k8s-io-v1beta2-cluster
+  failurePolicy: Ignore
+  timeoutSeconds: 5
+  matchPolicy: Equivalent
+  rules:
+  - apiGroups: [cluster.x-k8s.io]
+    apiVersions: [v1beta2]
+    operations: [CREATE, UPDATE]
+    resources: [clusters]
+  matchConditions:
+  - name: has-class
+    expression: object.?spec.?topology.?classRef.?name.orValue('') == 'basalt-v1'
+  - name: is-changed
+    expression: >-
+      oldObject == null || object.spec.?topology != oldObject.spec.?topology ||
+      object.metadata.?labels != oldObject.metadata.?labels
+  sideEffects: None
 - name: validation.dcscluster.infrastructure.cluster.x-k8s.io
   admissionReviewVersions: [v1]
   clientConfig:

@@ -1,13 +1,11 @@
 //! Cluster API infrastructure provider for Huawei DCS.
 //!
-//! This crate has the API and the controllers. It calls the sites through the machine service of
+//! This crate has the controllers. It calls the sites through the machine service of
 //! the adapter, and is independent of the API of DCS.
 //!
-//! Each module uses only those before it: [`api`], [`addressing`], [`records`], [`site`],
+//! Each module uses only those before it: [`records`], [`site`],
 //! [`guest`], [`caches`], [`controllers`], [`webhooks`], [`metrics`], [`takeover`].
 
-pub mod addressing;
-pub mod api;
 pub mod caches;
 pub mod controllers;
 pub mod guest;
@@ -20,6 +18,7 @@ pub mod webhooks;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use clap::{Parser, Subcommand};
+pub use dcs_api::{self as api, addressing};
 use manager::{Manager, ObjectKey, ProviderIdentity, cli::ManagerArgs};
 
 use crate::{

@@ -4,6 +4,7 @@
 pub mod adapter;
 pub mod client;
 pub mod expiry;
+pub mod files;
 pub mod outage;
 pub mod push;
 pub mod read;

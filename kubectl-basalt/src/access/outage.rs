@@ -62,6 +62,17 @@ pub async fn explain(error: anyhow::Error, connection: &Connection) -> anyhow::E
     unanswered(&error, &format!("{host}:{port}"))
 }
 
+/// Returns the causes of an error in one line. kube prints a refusal of the API server three times,
+/// once as a structure.
+pub fn describe(error: &anyhow::Error) -> String {
+    let is_repeated = |cause: &&(dyn std::error::Error + 'static)| {
+        matches!(cause.downcast_ref(), Some(kube::Error::Api(_)))
+    };
+    let causes = error.chain().filter(|cause| !is_repeated(cause));
+    let causes: Vec<_> = causes.map(ToString::to_string).collect();
+    causes.join(": ")
+}
+
 fn unanswered(error: &anyhow::Error, address: &str) -> anyhow::Error {
     // A command may have said what remains of its work. The layers of the client add nothing.
     let context: String = error
@@ -109,6 +120,13 @@ mod tests {
         let error = anyhow::Error::from(failure(504).unwrap_err()).context("the request remains");
         let text = unanswered(&error, "prod:6443").to_string();
         assert!(text.starts_with("the request remains: the management cluster at prod:6443 "));
+    }
+
+    #[test]
+    fn prints_a_refusal_once() {
+        let refusal = kube::Error::Api(Status::failure("no route", "InternalError").boxed());
+        let error = anyhow::Error::from(refusal).context("cannot pause");
+        assert_eq!(describe(&error), "cannot pause: no route: InternalError");
     }
 
     #[tokio::test(start_paused = true)]

@@ -230,6 +230,7 @@ impl Explainer<'_> {
             waits_for: problem.waits,
             cause: problem.cause.clone(),
             cure: problem.cure.clone(),
+            cure_with_class: problem.with_class.clone(),
             next_try: next_try(object, condition.type_),
             ..finding
         }

@@ -154,6 +154,7 @@ impl Explainer<'_> {
             message,
             cause: "etcd has lost its quorum, because too few control plane VMs run.".to_owned(),
             cure: Some(cure.to_owned()),
+            cure_with_class: None,
             waits_for: Actor::User,
             machines: lost.into_iter().map(|(name, _)| name).collect(),
             state: State::Blocked,

@@ -124,6 +124,7 @@ impl Explainer<'_> {
                 .cause
                 .replace("NAME", part.name.as_deref().unwrap_or_default()),
             cure: problem.cure.clone(),
+            cure_with_class: problem.with_class.clone(),
             ..Finding::of(infrastructure)
         };
         Some(held_up(finding, part, machine))

@@ -1,6 +1,9 @@
-//! The variables of the class, after Cluster API has added their defaults.
+//! Which machines the variables of the class concern.
 
-use serde::Deserialize;
+use dcs_api::class::Group;
+use serde_json::{Map, Value, json};
+
+use crate::object::is_empty;
 
 /// The machines that are replaced when a variable changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,84 +28,38 @@ impl Replaces {
             | "credentialsSecret"
             | "failureDomains"
             | "identity"
+            | "kubeProxy"
             | "serviceAddresses" => Self::Nothing,
-            "controlPlaneArguments" | "oidc" | "podSecurity" => Self::ControlPlane,
+            "certSANs" | "controlPlaneArguments" | "oidc" | "podSecurity" => Self::ControlPlane,
             "taints" => Self::Workers,
             _ => Self::All,
         }
     }
 }
 
-/// The variables that can keep a machine from being created.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Variables {
-    pub control_plane_endpoint: Endpoint,
-    pub control_plane_max_surge: usize,
-    pub credentials_secret: String,
-    pub identity: Option<String>,
-    #[serde(default)]
-    pub failure_domains: Vec<FailureDomain>,
-    #[serde(default)]
-    pub service_addresses: Vec<String>,
-    pub versions: Vec<Version>,
-    pub placement: Placement,
-    pub size: Size,
-    pub disks: Disks,
-    pub pool: Option<Pool>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct Endpoint {
-    pub host: String,
-    pub vrid: Option<u8>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct FailureDomain {
-    pub name: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Version {
-    pub kubernetes: String,
-    pub vm_template: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Placement {
-    pub folder: Option<String>,
-    pub compute_cluster: Option<String>,
-    pub switch: String,
-    pub port_group: String,
-    pub datastore: Option<String>,
-    pub datastore_cluster: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct Size {
-    pub cpus: i64,
-    #[serde(rename = "memoryMB")]
-    pub memory_mb: i64,
-}
-
-/// Sizes in GB.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Disks {
-    #[serde(rename = "systemGB")]
-    pub system: i64,
-    #[serde(rename = "containerdGB")]
-    pub containerd: i64,
-    #[serde(rename = "kubeletGB")]
-    pub kubelet: i64,
-    #[serde(rename = "etcdGB")]
-    pub etcd: i64,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct Pool {
-    pub name: String,
-    pub ipam: Option<serde::de::IgnoredAny>,
+/// Returns the settings whose change replaces the machines of a group.
+pub fn machine_settings(group: &Group) -> Map<String, Value> {
+    let own = if group.is_control_plane() {
+        Replaces::ControlPlane
+    } else {
+        Replaces::Workers
+    };
+    let mut settings = group.values.clone();
+    settings.retain(|name, _| [Replaces::All, own].contains(&Replaces::of(name)));
+    settings.remove("versions");
+    settings.insert("version".to_owned(), json!(group.version));
+    settings.insert("vmTemplate".to_owned(), json!(group.vm_template()));
+    settings.insert("failureDomain".to_owned(), json!(group.spec.failure_domain));
+    settings
+        .entry("pool")
+        .or_insert_with(|| json!({"name": group.default_pool}));
+    if own == Replaces::Workers || group.variables.disks.etcd == 0 {
+        for (variable, field) in [("disks", "etcdGB"), ("placement", "etcdDatastore")] {
+            if let Some(Value::Object(fields)) = settings.get_mut(variable) {
+                fields.remove(field);
+            }
+        }
+    }
+    settings.retain(|_, value| !is_empty(value));
+    settings
 }

@@ -29,10 +29,10 @@ impl Model {
     pub fn new(cluster: &DynamicObject, objects: &Objects) -> Self {
         let name = cluster.name_any();
         let namespace = cluster.namespace().unwrap_or_default();
-        let groups = class::topology::groups(cluster).unwrap_or_default();
-        let pool = groups
-            .first()
-            .and_then(|group| objects.get("DCSIpHostnamePool", &namespace, group.pool()?));
+        let pool = class::definition(cluster).and_then(|definition| {
+            let name = definition.control_plane().pool()?;
+            objects.get("DCSIpHostnamePool", &namespace, name)
+        });
         let backup = objects.of_kind("EtcdBackup").find(|backup| {
             backup.namespace() == cluster.namespace() && text(backup, "/spec/clusterName") == name
         });

@@ -1,6 +1,7 @@
 //! Decides whether the change of a Cluster can be predicted, and plans its groups.
 
 use anyhow::Result;
+use dcs_api::class::Group;
 use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
 
@@ -11,7 +12,7 @@ use super::{
 };
 use crate::{
     add_ons,
-    class::{self, topology},
+    class::{self, Origin},
     cluster::ClusterView,
     object::{ObjectReference, Objects, condition, deleted, is_true},
 };
@@ -52,7 +53,7 @@ pub(super) fn plan(
         plan.unknown.push(format!("{name} {doubt}"));
         return Ok(Vec::new());
     }
-    let Ok(groups) = topology::groups(after) else {
+    let Some(definition) = class::definition(after) else {
         plan.unknown.push(format!(
             "{name} lacks the defaults of its class; wait until Cluster API has read the class"
         ));
@@ -76,15 +77,80 @@ pub(super) fn plan(
     }
     describe_add_ons(plan, planned, before, after);
 
-    let earlier = before.and_then(|before| topology::groups(before).ok());
+    let earlier = before.and_then(class::definition);
+    let earlier = earlier.as_ref().map(|earlier| earlier.groups.as_slice());
+    let old = earlier.and_then(<[Group]>::first);
+    let fixed = irreversible(before.is_none(), old, definition.control_plane());
+    plan.irreversible
+        .extend(fixed.iter().map(|change| format!("{name}: {change}")));
+    if definition.groups.len() == 1 && earlier.is_none_or(|groups| groups.len() > 1) {
+        plan.notes.push(format!(
+            "{name} has no workers, so only pods that tolerate the control plane can run"
+        ));
+    }
     Ok(machines::plan(
         plan,
         planned,
         &view,
-        earlier.as_deref(),
-        groups,
+        earlier,
+        definition.groups,
         now,
     ))
+}
+
+/// Returns the groups of the unchanged Clusters that use a changed pool.
+pub(super) fn users_of_changed_pools(
+    plan: &Plan,
+    planned: &Objects,
+    now: Timestamp,
+) -> Vec<Rollout> {
+    let is_changed = |kind: &str, name: &str| {
+        let mut objects = plan.objects.iter().map(|changed| &changed.object);
+        objects.any(|object| object.kind == kind && object.name == name)
+    };
+    let mut rollouts = Vec::new();
+    for cluster in planned.of_kind("Cluster") {
+        if !is_changed("Cluster", &cluster.name_any())
+            && let Some(same) = class::definition(cluster)
+            && let Some(definition) = class::definition(cluster)
+        {
+            let view = ClusterView::new(planned, cluster);
+            let unused = &mut Plan::default();
+            let earlier = Some(same.groups.as_slice());
+            rollouts.extend(machines::plan(
+                unused,
+                planned,
+                &view,
+                earlier,
+                definition.groups,
+                now,
+            ));
+        }
+    }
+    rollouts.retain(|rollout| {
+        let pool = rollout.group.pool();
+        pool.is_some_and(|name| is_changed("DCSIpHostnamePool", name))
+    });
+    rollouts
+}
+
+/// Describes what no later edit of a control plane takes back.
+fn irreversible(is_new: bool, old: Option<&Group>, new: &Group) -> Vec<String> {
+    if is_new {
+        return vec!["its name, controlPlaneEndpoint and clusterNetwork never change".to_owned()];
+    }
+    let Some(old) = old else { return Vec::new() };
+    let dns = |group: &Group| group.release()?.core_dns.clone();
+    let version = (old.version != new.version).then(|| {
+        format!(
+            "once a node runs {}, the version cannot be lowered",
+            new.version
+        )
+    });
+    let tag = dns(new)
+        .filter(|tag| Some(tag) != dns(old).as_ref())
+        .map(|tag| format!("once CoreDNS {tag} runs, it is not downgraded"));
+    version.into_iter().chain(tag).collect()
 }
 
 fn operation(view: &ClusterView<'_>) -> Option<&'static str> {
@@ -145,9 +211,9 @@ fn doubt_about_class(
         );
         return Ok(Some("cannot be validated without its class".to_owned()));
     };
-    let is_edited = stored.data["spec"]["patches"] != class::spec()?["patches"];
-    Ok(is_edited.then(|| {
-        "has a class whose patches were edited, so its machines are not predicted".to_owned()
+    Ok((class::origin(stored)? == Origin::Other).then(|| {
+        "has a class that was edited or is newer than this plugin, so its machines are not predicted"
+            .to_owned()
     }))
 }
 

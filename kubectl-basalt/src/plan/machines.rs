@@ -1,14 +1,15 @@
 //! Which machines a change creates, replaces and deletes, and what happens to their disks.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem};
 
 use cluster_api::version::is_other_release;
+use dcs_api::class::{CONTROL_PLANE, Group};
 use jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::report::{GroupPlan, Obstacle, Plan};
 use crate::{
-    class::topology::{CONTROL_PLANE, Group},
+    class::variables::machine_settings,
     cluster::{self, ClusterView, MachineView},
     inventory,
     object::{Objects, created, deleted, items},
@@ -20,12 +21,11 @@ const AUTOSCALER: &str = "cluster.x-k8s.io/cluster-api-autoscaler-node-group";
 
 /// A group of the file, and what happens to it.
 pub(super) struct Rollout {
-    pub namespace: String,
     pub group: Group,
     /// Number of machines afterwards.
     pub replicas: usize,
     pub change: GroupPlan,
-    /// Names of its present `DCSMachines`.
+    /// Names of its present `DCSMachines`, and of those of removed groups, which make room.
     pub holders: Vec<String>,
 }
 
@@ -49,24 +49,7 @@ pub(super) fn plan(
     groups: Vec<Group>,
     now: Timestamp,
 ) -> Vec<Rollout> {
-    let change_of = |group: &str| GroupPlan {
-        cluster: view.object.name_any(),
-        group: group.to_owned(),
-        ..GroupPlan::default()
-    };
-    for running in &view.groups {
-        if let Some(name) =
-            name_of(running).filter(|name| groups.iter().all(|group| group.spec.name != *name))
-        {
-            let machines = staying(Some(running));
-            let mut change = GroupPlan {
-                delete: machines.len(),
-                ..change_of(name)
-            };
-            add_losses(&mut change, objects, &machines, None);
-            plan.groups.push(change);
-        }
-    }
+    let leaving = plan_removed(plan, objects, view, &groups);
     let mut rollouts = Vec::new();
     for group in groups {
         let running = view
@@ -78,18 +61,15 @@ pub(super) fn plan(
             .flatten()
             .find(|before| before.spec.name == group.spec.name);
         let mut machines = staying(running);
-        let holders = running
-            .iter()
-            .flat_map(|running| &running.machines)
-            .filter_map(|machine| Some(machine.infrastructure?.name_any()))
-            .collect();
+        let own = running.into_iter().flat_map(holders);
+        let holders = own.chain(leaving.clone()).collect();
         let present = running.map(cluster::Group::desired);
         let replicas = replicas(&group, before, present);
         let present = present.unwrap_or_default();
         let mut change = GroupPlan {
             create: replicas.saturating_sub(present),
             delete: present.saturating_sub(replicas),
-            ..change_of(&group.spec.name)
+            ..change_of(view, &group.spec.name)
         };
         let reasons = reasons(&group, before, &machines);
         if !reasons.is_empty() && replicas.min(present) > 0 {
@@ -109,7 +89,6 @@ pub(super) fn plan(
             plan.groups.push(change.clone());
         }
         let rollout = Rollout {
-            namespace: view.object.namespace().unwrap_or_default(),
             group,
             replicas,
             change,
@@ -124,6 +103,60 @@ pub(super) fn plan(
         rollouts.push(rollout);
     }
     rollouts
+}
+
+fn change_of(view: &ClusterView<'_>, group: &str) -> GroupPlan {
+    GroupPlan {
+        cluster: view.object.name_any(),
+        group: group.to_owned(),
+        ..GroupPlan::default()
+    }
+}
+
+/// Adds the groups that the file no longer has, and returns the names of their `DCSMachines`.
+fn plan_removed(
+    plan: &mut Plan,
+    objects: &Objects,
+    view: &ClusterView<'_>,
+    groups: &[Group],
+) -> Vec<String> {
+    let running_names: Vec<_> = view.groups.iter().filter_map(name_of).collect();
+    let pools_of_added: Vec<_> = groups
+        .iter()
+        .filter(|group| !running_names.contains(&group.spec.name.as_str()))
+        .filter_map(Group::pool)
+        .collect();
+    let mut leaving = Vec::new();
+    for running in &view.groups {
+        let is_removed = |name: &&str| groups.iter().all(|group| group.spec.name != *name);
+        let Some(name) = name_of(running).filter(is_removed) else {
+            continue;
+        };
+        let machines = staying(Some(running));
+        let mut change = GroupPlan {
+            delete: machines.len(),
+            ..change_of(view, name)
+        };
+        add_losses(&mut change, objects, &machines, None);
+        // A renamed group that keeps its pool also keeps the disks.
+        let is_renamed = machines
+            .iter()
+            .filter_map(|machine| cluster::pool(objects, machine.infrastructure?))
+            .any(|pool| pools_of_added.contains(&pool.name_any().as_str()));
+        if is_renamed {
+            change.kept_disks = mem::take(&mut change.detached_disks);
+        }
+        leaving.extend(holders(running));
+        plan.groups.push(change);
+    }
+    leaving
+}
+
+fn holders(group: &cluster::Group<'_>) -> Vec<String> {
+    let machines = group.machines.iter();
+    machines
+        .filter_map(|machine| Some(machine.infrastructure?.name_any()))
+        .collect()
 }
 
 fn name_of<'a>(group: &cluster::Group<'a>) -> Option<&'a str> {
@@ -169,8 +202,8 @@ fn reasons(
     let Some(before) = before else {
         return ["the class".to_owned()].into();
     };
-    let old = before.machine_settings();
-    let new = group.machine_settings();
+    let old = machine_settings(before);
+    let new = machine_settings(group);
     let changed = old
         .keys()
         .chain(new.keys())

@@ -3,23 +3,30 @@
 //! The API server has already validated and defaulted each object in a dry run. Whatever cannot be
 //! derived from that is reported as unknown.
 
+mod addresses;
 mod cluster;
 mod machines;
 mod pools;
 pub mod refusal;
 mod report;
+mod secrets;
 pub mod settings;
 mod site;
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use dcs_api::class::Definition;
 use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
 
-pub use self::report::{Blocker, GroupPlan, ObjectPlan, Obstacle, Plan};
+use self::pools::Pools;
+pub use self::{
+    report::{Blocker, GroupPlan, ObjectPlan, Obstacle, Plan},
+    secrets::StoredSecret,
+};
 use crate::{
-    class::{self, topology},
+    class,
     inventory::SiteFacts,
     object::{ObjectReference, Objects, kind},
     orphans::Login,
@@ -32,28 +39,32 @@ pub struct Change {
     pub before: Option<DynamicObject>,
     /// The object as the API server would store it.
     pub after: DynamicObject,
+    /// The warnings of the API server.
+    pub warnings: Vec<String>,
+    /// Whether the other kind of `kubectl apply`, which the object has had too, gives another result.
+    pub depends_on_tool: bool,
 }
 
 impl Change {
-    /// Returns the login of a changed Cluster of the class, whose site must be read for the plan.
+    /// Returns a changed Cluster of the class, whose site and Secrets must be read for the plan.
+    pub fn definition(&self) -> Option<Definition> {
+        let settings = settings::changed(self.before.as_ref(), &self.after);
+        class::definition(&self.after).filter(|_| !settings.is_empty())
+    }
+
+    /// Returns the login of such a Cluster.
     pub fn login(&self) -> Option<Login> {
-        if settings::changed(self.before.as_ref(), &self.after).is_empty() {
-            return None;
-        }
-        let variables = topology::groups(&self.after)
-            .ok()?
-            .into_iter()
-            .next()?
-            .variables;
+        let definition = self.definition()?;
+        let variables = &definition.control_plane().variables;
         Some(Login::new(
-            variables.identity,
+            variables.identity.clone(),
             &self.after.namespace()?,
             &variables.credentials_secret,
         ))
     }
 }
 
-/// Everything that a plan rests on.
+/// Everything that the plan of one namespace rests on.
 #[derive(Debug, Default)]
 pub struct Facts {
     /// The objects of the file.
@@ -62,6 +73,8 @@ pub struct Facts {
     pub stored: Vec<DynamicObject>,
     /// The sites of its Clusters.
     pub sites: BTreeMap<Login, SiteFacts>,
+    /// The Secrets that they name.
+    pub secrets: BTreeMap<String, StoredSecret>,
     /// Current time.
     pub now: Timestamp,
 }
@@ -84,10 +97,11 @@ pub fn new(facts: &Facts) -> Result<Plan> {
             .collect(),
     );
 
+    let pools = Pools::of(&planned)?;
     let mut plan = Plan::default();
     let mut rollouts = Vec::new();
     for change in &facts.changes {
-        let Change { before, after } = change;
+        let Change { before, after, .. } = change;
         let object = ObjectReference::of(after);
         let settings = settings::changed(before.as_ref(), after);
         // Settings ignore empty values and the order of named items. Only the class is known
@@ -98,6 +112,12 @@ pub fn new(facts: &Facts) -> Result<Plan> {
         };
         if settings.is_empty() && before.as_ref().is_some_and(is_same) {
             continue;
+        }
+        if change.depends_on_tool {
+            plan.unknown.push(format!(
+                "{object} was applied with and without --server-side, which now give different \
+                 results; apply it as the last time, and keep to that"
+            ));
         }
         match kind(after) {
             "Cluster" => {
@@ -110,11 +130,12 @@ pub fn new(facts: &Facts) -> Result<Plan> {
                     facts.now,
                 )?;
                 if let Some(site) = change.login().and_then(|login| facts.sites.get(&login)) {
-                    site::check(&mut plan, &planned, site, &groups);
+                    site::check(&mut plan, &pools, site, &groups);
                 }
+                secrets::check(&mut plan, &facts.secrets, change);
                 rollouts.extend(groups);
             }
-            "DCSIpHostnamePool" => pools::describe_change(&mut plan, before.as_ref(), after),
+            "DCSIpHostnamePool" => pools::describe_change(&mut plan, before.as_ref(), after)?,
             "ClusterResourceSet" | "EtcdBackup" | "Namespace" => {}
             _ => plan.unknown.push(format!(
                 "{object}: the effect of this kind on machines is not predicted"
@@ -127,10 +148,23 @@ pub fn new(facts: &Facts) -> Result<Plan> {
             settings: if is_new { Vec::new() } else { settings },
         });
     }
-    if !plan.objects.is_empty() {
-        pools::check(&mut plan, &planned, &rollouts);
-    }
+    rollouts.extend(cluster::users_of_changed_pools(&plan, &planned, facts.now));
+    pools::check(&mut plan, &pools, &rollouts);
+    addresses::check(&mut plan, &planned, &pools, &rollouts);
+    add_warnings(&mut plan, &facts.changes);
     plan.objects
         .sort_by(|one, other| one.object.cmp(&other.object));
     Ok(plan)
+}
+
+/// The webhooks and the plan have the same rules for the limits of an identity.
+fn add_warnings(plan: &mut Plan, changes: &[Change]) {
+    for change in changes {
+        let object = ObjectReference::of(&change.after);
+        for warning in &change.warnings {
+            if plan.blockers.iter().all(|known| known.message != *warning) {
+                plan.warnings.insert(format!("{object}: {warning}"));
+            }
+        }
+    }
 }

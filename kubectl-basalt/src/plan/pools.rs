@@ -1,58 +1,79 @@
-//! Checks that the pools have the addresses for a change.
+//! Checks that the pools have the addresses and pass on the disks, in this rollout and in the next.
 
-use std::collections::BTreeMap;
-
+use anyhow::{Context, Result};
+use dcs_api::{
+    DCSIpHostnamePool,
+    class::Group,
+    pool::{Allocation, AllocationState, PoolEntry},
+};
 use kube::{ResourceExt, core::DynamicObject};
-use serde_json::Value;
 
 use super::{
     machines::Rollout,
     report::{Obstacle, Plan},
 };
-use crate::{
-    addresses,
-    object::{Objects, items},
-};
+use crate::object::{ObjectReference, Objects};
 
-const KIND: &str = "DCSIpHostnamePool";
+/// The pools of the namespace after the change.
+pub(super) struct Pools(pub Vec<DCSIpHostnamePool>);
 
-fn entries(pool: &DynamicObject) -> &[Value] {
-    items(&pool.data["spec"]["pool"])
+impl Pools {
+    pub fn of(objects: &Objects) -> Result<Self> {
+        let pools = objects.of_kind("DCSIpHostnamePool").map(parse);
+        pools.collect::<Result<_>>().map(Self)
+    }
+
+    pub fn of_group(&self, group: &Group) -> Option<&DCSIpHostnamePool> {
+        let name = group.pool()?;
+        self.0.iter().find(|pool| pool.name_any() == name)
+    }
+
+    /// Returns the most persistent storage that a machine of a group gets, in GB.
+    pub fn persistent_gb(&self, group: &Group) -> i64 {
+        let entries = self
+            .of_group(group)
+            .into_iter()
+            .flat_map(|pool| &pool.spec.pool);
+        let size = |entry: &PoolEntry| {
+            entry
+                .persistent_disk
+                .iter()
+                .map(|disk| disk.quantity_gb)
+                .sum()
+        };
+        entries.map(size).max().unwrap_or_default()
+    }
 }
 
-fn entry<'a>(pool: &'a DynamicObject, ip: &Value) -> Option<&'a Value> {
-    entries(pool).iter().find(|entry| entry["ip"] == *ip)
+fn parse(pool: &DynamicObject) -> Result<DCSIpHostnamePool> {
+    serde_json::from_value(serde_json::to_value(pool)?).with_context(|| {
+        let name = ObjectReference::of(pool);
+        format!("cannot read {name}; use the plugin of the provider's release")
+    })
 }
 
-/// Returns the most persistent storage that a machine of a group gets, in GB.
-pub(super) fn persistent_gb(objects: &Objects, rollout: &Rollout) -> i64 {
-    let pool = rollout
-        .group
-        .pool()
-        .and_then(|name| objects.get(KIND, &rollout.namespace, name));
-    let size = |entry: &Value| {
-        items(&entry["persistentDisk"])
-            .iter()
-            .filter_map(|disk| disk["quantityGB"].as_i64())
-            .sum()
-    };
-    pool.into_iter()
-        .flat_map(entries)
-        .map(size)
-        .max()
-        .unwrap_or_default()
+fn entry<'a>(pool: &'a DCSIpHostnamePool, ip: &str) -> Option<&'a PoolEntry> {
+    pool.spec.pool.iter().find(|entry| entry.ip() == ip)
 }
 
-/// Names the machines whose entry changes, because that replaces none of them.
+fn allocations(pool: &DCSIpHostnamePool) -> impl Iterator<Item = &Allocation> {
+    pool.status.iter().flat_map(|status| &status.allocations)
+}
+
+/// Names the machines whose entry changes, because that replaces none of them, and the volumes that
+/// grow.
 pub(super) fn describe_change(
     plan: &mut Plan,
     before: Option<&DynamicObject>,
     after: &DynamicObject,
-) {
-    let Some(before) = before else { return };
-    for held in items(&before.data["status"]["allocations"]) {
-        if let Some(machine) = held["machineName"].as_str()
-            && entry(before, &held["ip"]) != entry(after, &held["ip"])
+) -> Result<()> {
+    let Some(before) = before.map(parse).transpose()? else {
+        return Ok(());
+    };
+    let after = parse(after)?;
+    for held in allocations(&before) {
+        if let Some(machine) = &held.machine_name
+            && entry(&before, &held.ip) != entry(&after, &held.ip)
         {
             plan.notes.push(format!(
                 "{machine} keeps its address, name and disks until it is replaced; only a larger \
@@ -60,55 +81,92 @@ pub(super) fn describe_change(
             ));
         }
     }
+    let statuses = before.status.iter();
+    for volume in statuses.flat_map(|status| &status.persistent_disk_status) {
+        let size = |pool| {
+            let mut disks = entry(pool, &volume.ip)?.persistent_disk.iter();
+            Some(disks.find(|disk| disk.slot == volume.slot)?.quantity_gb)
+        };
+        if size(&before)
+            .zip(size(&after))
+            .is_some_and(|(old, new)| new > old)
+        {
+            plan.irreversible.insert(format!(
+                "the persistent disk of {} in slot {} grows, and cannot shrink again",
+                volume.ip, volume.slot
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The replacements for which a pool needs room.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replacing {
+    AsPlanned,
+    /// As in an upgrade, a rotation, or the unattended renewal of certificates.
+    All,
 }
 
 /// Adds what the pools lack for these groups.
-pub(super) fn check(plan: &mut Plan, objects: &Objects, rollouts: &[Rollout]) {
-    for rollout in rollouts.iter().filter(|rollout| rollout.needs_vms()) {
-        let group = rollout.name();
-        let Some(name) = rollout.group.pool() else {
+pub(super) fn check(plan: &mut Plan, pools: &Pools, rollouts: &[Rollout]) {
+    for rollout in rollouts.iter().filter(|rollout| rollout.replicas > 0) {
+        let find = |replacing| obstacle(pools, rollouts, rollout, replacing);
+        if rollout.needs_vms() && rollout.group.pool().is_none() {
+            let group = rollout.name();
             plan.unchecked
                 .insert(format!("{group}: the free addresses of an IPAM provider"));
-            continue;
-        };
-        let Some(pool) = objects.get(KIND, &rollout.namespace, name) else {
-            plan.block(
-                Obstacle::Addresses,
-                format!("{group}: {KIND} {name} does not exist; add it to the file"),
-            );
-            continue;
-        };
-        let users: Vec<_> = rollouts
-            .iter()
-            .filter(|other| other.group.pool() == Some(name))
-            .collect();
-        if persistent_gb(objects, rollout) > 0 && rollout.group.has_surge() {
-            let cure = if rollout.group.is_control_plane() {
-                "controlPlaneMaxSurge to 0"
-            } else {
-                "maxSurge to 0 and maxUnavailable to 1 in its rollout.strategy.rollingUpdate"
-            };
-            plan.block(
-                Obstacle::PersistentDisks,
-                format!("{group}: successors would not get the persistent disks; set {cure}"),
-            );
-        } else if let Some(problem) = shortage(pool, &users) {
-            plan.block(Obstacle::Addresses, problem);
+        }
+        if let Some((obstacle, problem)) =
+            find(Replacing::AsPlanned).filter(|_| rollout.needs_vms())
+        {
+            plan.block(obstacle, problem);
+        } else if let Some((_, problem)) = find(Replacing::All) {
+            plan.warnings
+                .insert(format!("in the next rollout, {problem}"));
         }
     }
-    check_duplicates(plan, objects, rollouts);
 }
 
-fn shortage(pool: &DynamicObject, users: &[&Rollout]) -> Option<String> {
-    let allocations = items(&pool.data["status"]["allocations"]);
-    let holds =
-        |user: &Rollout, held: &Value| user.holders.iter().any(|name| held["machineName"] == *name);
-    let in_use: Vec<_> = allocations
+fn obstacle(
+    pools: &Pools,
+    rollouts: &[Rollout],
+    rollout: &Rollout,
+    replacing: Replacing,
+) -> Option<(Obstacle, String)> {
+    let group = rollout.name();
+    let name = rollout.group.pool()?;
+    let Some(pool) = pools.of_group(&rollout.group) else {
+        let problem =
+            format!("{group}: DCSIpHostnamePool {name} does not exist; add it to the file");
+        return Some((Obstacle::Addresses, problem));
+    };
+    if pools.persistent_gb(&rollout.group) > 0 && rollout.group.has_surge() {
+        let cure = if rollout.group.is_control_plane() {
+            "controlPlaneMaxSurge to 0"
+        } else {
+            "maxSurge to 0 and maxUnavailable to 1 in its rollout.strategy.rollingUpdate"
+        };
+        let problem = format!("{group}: successors would not get the persistent disks; set {cure}");
+        return Some((Obstacle::PersistentDisks, problem));
+    }
+    let users: Vec<_> = rollouts
         .iter()
+        .filter(|other| other.group.pool() == Some(name))
+        .collect();
+    Some((Obstacle::Addresses, shortage(pool, &users, replacing)?))
+}
+
+fn shortage(pool: &DCSIpHostnamePool, users: &[&Rollout], replacing: Replacing) -> Option<String> {
+    let holds = |user: &Rollout, held: &Allocation| {
+        let name = held.machine_name.as_ref();
+        name.is_some_and(|name| user.holders.contains(name))
+    };
+    let in_use: Vec<_> = allocations(pool)
         .filter(|held| {
-            held["state"] != "Free"
-                && held["releaseTime"].is_null()
-                && entry(pool, &held["ip"]).is_some()
+            held.state != AllocationState::Free
+                && held.release_time.is_none()
+                && entry(pool, &held.ip).is_some()
         })
         .collect();
     let of_others = in_use
@@ -116,83 +174,23 @@ fn shortage(pool: &DynamicObject, users: &[&Rollout]) -> Option<String> {
         .filter(|held| !users.iter().any(|user| holds(user, held)))
         .count();
     // Old machines in another pool leave this one to their successors.
-    let needs_spare = users.iter().any(|user| {
-        user.change.replace > 0
-            && user.group.needs_spare(user.replicas)
-            && in_use.iter().any(|held| holds(user, held))
-    });
+    let is_replaced = |user: &Rollout| match replacing {
+        Replacing::AsPlanned => {
+            user.change.replace > 0 && in_use.iter().any(|held| holds(user, held))
+        }
+        Replacing::All => user.replicas > 0,
+    };
+    let needs_spare = users
+        .iter()
+        .any(|user| is_replaced(user) && user.group.needs_spare(user.replicas));
     let machines = of_others + users.iter().map(|user| user.replicas).sum::<usize>();
-    let missing = (machines + usize::from(needs_spare)).saturating_sub(entries(pool).len());
+    let entries = pool.spec.pool.len();
+    let missing = (machines + usize::from(needs_spare)).saturating_sub(entries);
     let spare = if needs_spare { " and a rollout" } else { "" };
     (missing > 0).then(|| {
         format!(
-            "pool {} has {} entries for {machines} machines{spare}; add {missing}",
-            pool.name_any(),
-            entries(pool).len()
+            "pool {} has {entries} entries for {machines} machines{spare}; add {missing}",
+            pool.name_any()
         )
     })
-}
-
-/// The webhooks compare each object only with the stored ones, not with others in the file.
-fn check_duplicates(plan: &mut Plan, objects: &Objects, rollouts: &[Rollout]) {
-    let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let is_used = |pool: &&DynamicObject| {
-        rollouts
-            .iter()
-            .any(|rollout| rollout.group.pool() == pool.metadata.name.as_deref())
-    };
-    for pool in objects.of_kind(KIND).filter(is_used) {
-        for address in entries(pool)
-            .iter()
-            .filter_map(|entry| entry["ip"].as_str())
-        {
-            users
-                .entry(address.to_owned())
-                .or_default()
-                .push(format!("pool {}", pool.name_any()));
-        }
-    }
-    for rollout in rollouts
-        .iter()
-        .filter(|rollout| rollout.group.is_control_plane())
-    {
-        let variables = &rollout.group.variables;
-        let endpoint = &variables.control_plane_endpoint;
-        // Without a load balancer, the endpoint can be the only control plane machine.
-        if endpoint.vrid.is_some() {
-            users
-                .entry(endpoint.host.clone())
-                .or_default()
-                .push("controlPlaneEndpoint".to_owned());
-        }
-        for address in variables
-            .service_addresses
-            .iter()
-            .flat_map(|item| addresses::parse(item).unwrap_or_default())
-        {
-            users
-                .entry(address.to_string())
-                .or_default()
-                .push("serviceAddresses".to_owned());
-        }
-    }
-    // Another cluster can have the same address in another network.
-    for pool in objects.of_kind(KIND).filter(|pool| !is_used(pool)) {
-        if let Some(address) = entries(pool)
-            .iter()
-            .filter_map(|entry| entry["ip"].as_str())
-            .find(|address| users.contains_key(*address))
-        {
-            plan.notes.push(format!(
-                "{address} is also in pool {}; a machine waits while its address is in use",
-                pool.name_any()
-            ));
-        }
-    }
-    for (address, users) in users.iter().filter(|(_, users)| users.len() > 1) {
-        plan.block(
-            Obstacle::Addresses,
-            format!("{address} is in {}; use it once", users.join(" and in ")),
-        );
-    }
 }

@@ -20,6 +20,11 @@ pub struct Plan {
     pub groups: Vec<GroupPlan>,
     /// Other consequences.
     pub notes: Vec<String>,
+    /// What a later edit cannot take back.
+    pub irreversible: BTreeSet<String>,
+    /// What may not work as intended, now or in the next rollout. It includes the warnings of the
+    /// API server.
+    pub warnings: BTreeSet<String>,
     /// What would keep the change from completing.
     pub blockers: BTreeSet<Blocker>,
     /// Changes whose effect on machines is not predicted.
@@ -96,12 +101,26 @@ pub enum Obstacle {
     Identity,
     /// An add-on would be missing, or managed twice.
     AddOn,
+    /// A Secret that a variable names is missing, or lacks its key.
+    Secret,
 }
 
 impl Plan {
     /// Adds a blocker.
     pub fn block(&mut self, obstacle: Obstacle, message: String) {
         self.blockers.insert(Blocker { obstacle, message });
+    }
+
+    /// Adds the plan of another namespace.
+    pub fn append(&mut self, other: Self) {
+        self.objects.extend(other.objects);
+        self.groups.extend(other.groups);
+        self.notes.extend(other.notes);
+        self.irreversible.extend(other.irreversible);
+        self.warnings.extend(other.warnings);
+        self.blockers.extend(other.blockers);
+        self.unknown.extend(other.unknown);
+        self.unchecked.extend(other.unchecked);
     }
 
     fn is_refused(&self) -> bool {
@@ -165,6 +184,8 @@ impl fmt::Display for Plan {
             "BLOCKED"
         };
         let lines = (self.notes.iter().map(|note| ("NOTE", note)))
+            .chain(self.irreversible.iter().map(|change| ("FINAL", change)))
+            .chain(self.warnings.iter().map(|doubt| ("WARNING", doubt)))
             .chain(
                 self.unchecked
                     .iter()

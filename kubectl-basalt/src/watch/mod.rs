@@ -174,7 +174,7 @@ impl Progress {
                 explanation
                     .blockers
                     .first()
-                    .map(|blocker| blocker.cause.clone()),
+                    .map(|blocker| format!("{}: {}", blocker.object, blocker.cause)),
             )
         } else if has_shared_add_ons
             && let Some(problem) = add_ons::problems(objects, cluster).pop()
@@ -217,10 +217,14 @@ fn movement(view: &ClusterView<'_>, explanation: &Explanation) -> String {
         _ => format!("{done} of {desired} machines done"),
     };
     for (verb, machines) in [("waiting for", starting), ("deleting", deleting)] {
-        line += &match machines[..] {
+        let names: Vec<_> = machines
+            .iter()
+            .map(|machine| machine.object.name_any())
+            .collect();
+        line += &match &names[..] {
             [] => continue,
-            [only] => format!(", {verb} {}", only.object.name_any()),
-            _ => format!(", {verb} {}", machines.len()),
+            [first, _, _, ..] => format!(", {verb} {first} and {} others", names.len() - 1),
+            few => format!(", {verb} {}", few.join(" and ")),
         };
     }
     let operations = explanation

@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use kubectl_basalt::{
-    inventory::{Inventory, Limits},
+    inventory::{Inventory, allowed},
     manifest,
     new::{self, Additions, Ask, Flags, Model, Question},
     object::Objects,
@@ -122,11 +122,10 @@ fn names_of_the_site_remain_text() {
 
 #[test]
 fn a_team_chooses_within_its_limits() {
-    let limits: Limits =
-        serde_json::from_value(json!({"datastores": ["ds-2"], "folders": []})).unwrap();
+    let limits = serde_json::from_value(json!({"datastores": ["ds-2"], "folders": []})).unwrap();
     let file = file(
         &flags(&format!("{NETWORK} --identity blue")),
-        &limits.allowed().or(inventory()),
+        &allowed(&limits).or(inventory()),
         None,
     )
     .unwrap();

@@ -259,3 +259,40 @@ fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
     }
     assert_eq!(used, shared.into_iter().chain(of_core).collect());
 }
+
+#[test]
+fn with_the_class_each_cure_names_what_the_file_has() {
+    let derived = regex::Regex::new(
+        r"DCSMachineTemplate|KubeadmConfigTemplate|MachineDeployment's|of the MachineHealthCheck|(spec\.\S+|Ref) of the DCSCluster",
+    )
+    .unwrap();
+    let quoted = regex::Regex::new(r"`(\w[^` ]*)`").unwrap();
+    let class = kubectl_basalt::class::spec().unwrap();
+    let variables = class["variables"].as_array().unwrap();
+    let has_variable = |path: &str| {
+        let mut parts = path.split('.').map(|part| part.trim_end_matches("[]"));
+        let name = parts.next().unwrap();
+        let variable = variables.iter().find(|variable| variable["name"] == name);
+        let root = &variable.unwrap_or_default()["schema"]["openAPIV3Schema"];
+        let found = parts.fold(root, |schema, part| {
+            &schema.get("items").unwrap_or(schema)["properties"][part]
+        });
+        found.is_object()
+    };
+    for (_, _, reason, meaning) in Registry::load().unwrap().entries() {
+        let Meaning::Problem(problem) = meaning else {
+            continue;
+        };
+        for problem in problem.messages.values().chain([problem]) {
+            let cure = problem.with_class.as_ref().or(problem.cure.as_ref());
+            assert!(
+                !cure.is_some_and(|cure| derived.is_match(cure)),
+                "{reason}: {cure:?}"
+            );
+            let with_class = problem.with_class.as_deref().unwrap_or_default();
+            for found in quoted.captures_iter(with_class) {
+                assert!(has_variable(&found[1]), "{reason}: {}", &found[1]);
+            }
+        }
+    }
+}

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use formats::bundle::{self, ProviderKind};
 use serde_json::{Value, json};
 use xtask::{
     command, paths,
@@ -29,7 +30,7 @@ const CORE_COMPONENTS: &str = "core-components.yaml";
 pub struct Contents {
     pub root: PathBuf,
     /// For the installer.
-    providers: Vec<Value>,
+    providers: Vec<bundle::Provider>,
     /// For the bill of materials.
     components: Vec<Value>,
 }
@@ -73,13 +74,13 @@ impl Contents {
                 &format!("repository/cluster-api/{core}/{name}"),
             )?;
         }
-        self.providers.push(json!({
-            "name": "cluster-api",
-            "kind": "CoreProvider",
-            "label": "cluster-api",
-            "version": core,
-            "components": CORE_COMPONENTS,
-        }));
+        self.providers.push(bundle::Provider {
+            name: "cluster-api".to_owned(),
+            kind: ProviderKind::Core,
+            label: "cluster-api".to_owned(),
+            version: core,
+            components: CORE_COMPONENTS.to_owned(),
+        });
 
         let version = version_of("cert-manager")?;
         let manifest = upstream.github(
@@ -160,13 +161,13 @@ impl Contents {
                 &format!("materials/{name}"),
             )?;
         }
-        self.providers.push(json!({
-            "name": provider.name,
-            "kind": provider.kind,
-            "label": provider.label,
-            "version": version,
-            "components": provider.components,
-        }));
+        self.providers.push(bundle::Provider {
+            name: provider.name.to_owned(),
+            kind: serde_json::from_value(json!(provider.kind))?,
+            label: provider.label.to_owned(),
+            version,
+            components: provider.components.to_owned(),
+        });
         Ok(())
     }
 
@@ -237,12 +238,12 @@ impl Contents {
 
     /// Writes the index for the installer, and the bill of materials.
     pub fn describe(&self, node_image: &NodeImage) -> Result<()> {
-        let index = json!({
-            "nodeImage": node_image.name,
-            "certManager": version_of("cert-manager")?,
-            "providers": self.providers,
+        let index = json!(bundle::Index {
+            node_image: node_image.name.clone(),
+            cert_manager: version_of("cert-manager")?,
+            providers: self.providers.clone(),
         });
-        fs::write(self.root.join("bundle.json"), format!("{index:#}\n"))?;
+        fs::write(self.root.join(bundle::INDEX), format!("{index:#}\n"))?;
         let subject = json!({"type": "application", "name": "basalt-bundle"});
         cyclonedx::write(
             &self.root.join("materials/bundle.cdx.json"),

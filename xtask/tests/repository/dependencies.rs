@@ -75,8 +75,6 @@ fn no_crate_of_the_product_depends_on_a_provider() {
 #[test]
 fn modules_of_the_dcs_controller_use_only_those_before_them() {
     let layers = [
-        "api",
-        "addressing",
         "records",
         "site",
         "guest",

@@ -9,6 +9,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use cluster_api::FieldError;
 use kube::core::{
     DynamicObject, Status, TypeMeta,
     admission::{AdmissionRequest, AdmissionResponse},
@@ -59,31 +60,6 @@ impl Request {
             &self.object
         };
         object["metadata"]["annotations"].get(name).is_some()
-    }
-}
-
-/// An invalid field of an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FieldError {
-    /// Path of the field, such as `spec.pool[1].ip`.
-    pub field: String,
-    /// The error, and how to correct the value.
-    pub message: String,
-}
-
-impl FieldError {
-    /// Creates an error for a field.
-    pub fn new(field: impl Into<String>, message: impl Into<String>) -> Self {
-        Self {
-            field: field.into(),
-            message: message.into(),
-        }
-    }
-}
-
-impl std::fmt::Display for FieldError {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{}: {}", self.field, self.message)
     }
 }
 

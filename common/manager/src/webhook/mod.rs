@@ -21,8 +21,9 @@ use axum::{
 use serde_json::Value;
 use tower_http::{catch_panic::CatchPanicLayer, timeout::TimeoutLayer};
 
-pub use admission::{FieldError, Operation, Request};
+pub use admission::{Operation, Request};
 pub(crate) use certificate_manager::{CertificateManager, WebhookInstallation};
+pub use cluster_api::FieldError;
 
 use crate::metrics::{Metrics, PathLabel, WebhookLabels};
 

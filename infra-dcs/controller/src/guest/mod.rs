@@ -202,11 +202,12 @@ pub fn render(input: &Input<'_>) -> Result<BootData, RenderError> {
     let provider_id = provider_id(input.machine);
     let ip = input.network.ip.as_deref().unwrap_or_default();
     let zone = input.labels.zone_value();
+    let [id_token, ip_token, _] = dcs_api::PLACEHOLDERS;
     let changes = Changes {
         files: additions(input, &nics),
         tokens: &[
-            ("PROVIDER_ID", &provider_id),
-            ("NODE_IP", ip),
+            (id_token, &provider_id),
+            (ip_token, ip),
             (node_labels::ZONE_TOKEN, &zone),
         ],
         advertised: (nics.len() > 1).then_some(ip),

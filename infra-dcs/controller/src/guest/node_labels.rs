@@ -6,7 +6,7 @@ use ignition::contains_token;
 use super::Format;
 
 /// Placeholder for the value of the zone label.
-pub(super) const ZONE_TOKEN: &str = "FAILURE_DOMAIN_LABEL";
+pub(super) const ZONE_TOKEN: &str = dcs_api::PLACEHOLDERS[2];
 const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
 /// The default `StorageClass` of the templates creates volumes only on nodes with this label.

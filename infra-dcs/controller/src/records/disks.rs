@@ -16,7 +16,7 @@ use super::format;
 use crate::api::{DCSIpHostnamePool, pool::PersistentDiskStatus};
 
 /// Annotation with the records.
-pub const ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-disks";
+pub const ANNOTATION: &str = dcs_api::pool::DISKS_ANNOTATION;
 
 /// Identifies a disk in its pool.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

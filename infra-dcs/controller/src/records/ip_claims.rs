@@ -31,7 +31,7 @@ use crate::api::{
 };
 
 /// Annotation of a pool with its claims, as JSON.
-pub const ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-claims";
+pub const ANNOTATION: &str = dcs_api::pool::CLAIMS_ANNOTATION;
 
 /// Time for which a `DCSMachine` must be missing before its claim is checked. A move or a restore
 /// creates pools before machines.

@@ -2,7 +2,11 @@
 
 use dcs_proto::v1;
 
-use super::{Site, limits::LimitCheck, request};
+use super::{
+    Site,
+    limits::{LimitCheck, check_request},
+    request,
+};
 use crate::{
     api::{DCSMachineSpec, MachineReason, Problem, machine::NetworkConfig},
     records::machine::Placement,
@@ -40,7 +44,7 @@ impl NewVm<'_> {
         };
         limits.machine("spec", self.spec);
         limits.take_result().map_err(refusal)?;
-        limits.inherited(&self.names());
+        check_request(&mut limits, &self.names());
         limits.take_result().map_err(refusal)
     }
 

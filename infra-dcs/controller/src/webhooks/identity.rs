@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use cluster_api::labels::CLONED_FROM_NAME;
+use dcs_api::validation::{ValidationResult, ratchet};
 use dcs_proto::credentials::is_same_site;
 use kube::{Resource, ResourceExt};
 use manager::{ObjectKey, webhook::FieldError};
 use serde::Serialize;
 
-use super::validation::{ValidationResult, ratchet};
 use crate::{
     api::{DCSCluster, DCSClusterIdentity, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate},
     caches::Caches,

@@ -1,8 +1,9 @@
 //! Maps the paths of the webhook server to the rules in [`validation`].
 
+mod class;
 mod identity;
+mod pool_update;
 mod service_addresses;
-pub mod validation;
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use cluster_api::{
     labels::{CLONED_FROM_NAME, DELETE_FOR_MOVE, MACHINE_FINALIZER},
     v1beta2::{Cluster, Machine},
 };
+use dcs_api::validation::{self, ValidationResult, related_objects};
 use kube::ResourceExt;
 use manager::{
     ObjectKey, Webhooks,
@@ -22,7 +24,6 @@ use manager::{
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use self::validation::{ValidationResult, related_objects};
 use crate::{
     api::{
         DCSCluster, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate,
@@ -44,8 +45,14 @@ const TOPOLOGY_DRY_RUN: &str = "topology.cluster.x-k8s.io/dry-run";
 /// other. `has_load_balancer_image` is whether the provider has a default image for virtual
 /// addresses.
 pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
-    let [of_cluster, of_pool, of_claim, of_machine, of_template] =
-        std::array::from_fn(|_| caches.clone());
+    let [
+        of_cluster,
+        of_pool,
+        of_claim,
+        of_machine,
+        of_template,
+        of_class,
+    ] = std::array::from_fn(|_| caches.clone());
     Webhooks::default()
         .mutate(
             "/mutate-infrastructure-cluster-x-k8s-io-v1beta1-dcscluster",
@@ -67,6 +74,10 @@ pub fn routes(caches: &Caches, has_load_balancer_image: bool) -> Webhooks {
                 mutate_machine(object, request);
                 Ok(())
             },
+        )
+        .validate(
+            "/validate-cluster-x-k8s-io-v1beta2-cluster",
+            move |request| class::admit(&of_class, request, has_load_balancer_image),
         )
         .validate(
             "/validate-infrastructure-cluster-x-k8s-io-v1beta1-ipaddressclaim",
@@ -235,6 +246,7 @@ fn admit_pool(caches: &Caches, request: &Request) -> ValidationResult {
         let taken =
             related_objects::pool_addresses(old.as_ref(), &new, clusters.iter().map(AsRef::as_ref));
         let mut result = with_errors(validation::pool(old.as_ref(), &new), taken);
+        result = both(result, pool_update::validate(old.as_ref(), &new));
         result = with_errors(result, service_addresses::pool(caches, old.as_ref(), &new));
         if let Ok(warnings) = &mut result {
             warnings.extend(related_objects::shared_addresses(
@@ -252,27 +264,36 @@ fn validate_cluster(
     has_load_balancer_image: bool,
 ) -> ValidationResult {
     let (old, new) = objects::<DCSCluster>(request)?;
+    let related = related_to_cluster(caches, old.as_ref(), &new);
+    let mut warnings = both(validation::cluster(old.as_ref(), &new), related)?;
+    warnings.extend(doubts_about_endpoint(caches, &new, has_load_balancer_image));
+    Ok(warnings)
+}
+
+/// Compares a `DCSCluster` with pools, other clusters and its identity.
+fn related_to_cluster(
+    caches: &Caches,
+    old: Option<&DCSCluster>,
+    new: &DCSCluster,
+) -> ValidationResult {
+    let pools = caches.pools.all();
+    let mut taken = related_objects::cluster_address(old, new, pools.iter().map(AsRef::as_ref));
+    taken.extend(service_addresses::cluster(caches, old, new));
+    with_errors(identity::cluster(caches, old, new), taken)
+}
+
+fn doubts_about_endpoint(
+    caches: &Caches,
+    infra: &DCSCluster,
+    has_load_balancer_image: bool,
+) -> Vec<String> {
     let pools = caches.pools.all();
     let clusters = caches.infras.all();
-    let taken =
-        related_objects::cluster_address(old.as_ref(), &new, pools.iter().map(AsRef::as_ref));
-    let result = with_errors(validation::cluster(old.as_ref(), &new), taken);
-    let result = with_errors(
-        result,
-        service_addresses::cluster(caches, old.as_ref(), &new),
-    );
-    let mut warnings = both(result, identity::cluster(caches, old.as_ref(), &new))?;
-    let balancer = &new.spec.control_plane_load_balancer;
-    warnings.extend(validation::missing_image(balancer, has_load_balancer_image));
-    warnings.extend(related_objects::endpoint(
-        &new,
-        pools.iter().map(AsRef::as_ref),
-    ));
-    warnings.extend(related_objects::other_clusters(
-        &new,
-        clusters.iter().map(AsRef::as_ref),
-    ));
-    Ok(warnings)
+    let balancer = &infra.spec.control_plane_load_balancer;
+    let image = validation::missing_image(balancer, has_load_balancer_image);
+    let subnet = related_objects::endpoint(infra, pools.iter().map(AsRef::as_ref));
+    let others = related_objects::other_clusters(infra, clusters.iter().map(AsRef::as_ref));
+    image.into_iter().chain(subnet).chain(others).collect()
 }
 
 /// Lets an endpoint that was copied from the load balancer follow a correction of its address.

@@ -9,7 +9,6 @@ use dcs_controller::{
         disks::{self, DiskKey, DiskRecord},
         ip_claims::{IpClaim, IpClaims},
     },
-    webhooks::validation,
 };
 use dcs_proto::{MachineError, error::Reason, v1};
 use serde_json::{Value, json};
@@ -226,7 +225,7 @@ async fn an_unused_pool_of_an_earlier_release_can_be_created_again() {
     let world = World::new();
     let spec = json!({"pool": [{"ip": "10.0.0.255", "mask": "24"}]});
     world.create::<DCSIpHostnamePool>(json!({"metadata": {"name": "old"}, "spec": spec}));
-    let create_again = || validation::pool(None, &world.get("old")?).ok();
+    let create_again = || dcs_api::validation::pool(None, &world.get("old")?).ok();
     assert_eq!(create_again(), None);
     world.start();
     world.until("accepted", create_again).await;

@@ -1,6 +1,9 @@
-//! Decides what fits into the totals of an identity, and which machines are replacements.
+//! Decides which machines are replacements.
 
-use crate::api::identity::{Amounts, TotalLimits};
+use dcs_api::{
+    identity::{Amounts, TotalLimits},
+    limits::check_totals,
+};
 
 /// The machines of a control plane or deployment, without those that are being deleted.
 #[derive(Clone, Copy, Debug, Default)]
@@ -35,36 +38,10 @@ impl GroupSize {
     }
 }
 
-/// Checks that `more` fits beside `used`. The message leaves out the use, which changes often.
-pub(super) fn check(
-    identity: &str,
-    limits: TotalLimits,
-    used: Amounts,
-    more: Amounts,
-) -> Result<(), String> {
-    let sum = used.plus(more);
-    for (field, limit, sum, more) in [
-        ("vms", limits.vms, sum.vms, more.vms),
-        ("cpus", limits.cpus, sum.cpus, more.cpus),
-        ("memoryMB", limits.memory_mb, sum.memory_mb, more.memory_mb),
-        (
-            "storageGB",
-            limits.storage_gb,
-            sum.storage_gb,
-            more.storage_gb,
-        ),
-    ] {
-        if let Some(limit) = limit
-            && more > 0
-            && sum > limit
-        {
-            return Err(format!(
-                "a request for {more} exceeds limits.total.{field} of DCSClusterIdentity \
-                 {identity}, which allows {limit} in all; scale down, or have the limit raised"
-            ));
-        }
-    }
-    Ok(())
+/// Returns whether a replacement may exceed the totals. A retained VM stays beside its successor, so
+/// without this rule, each replacement could add a VM for good.
+pub(super) fn may_replace(limits: TotalLimits, used: Amounts, has_retained_vms: bool) -> bool {
+    !has_retained_vms || check_totals("", limits, Amounts::default(), used).is_ok()
 }
 
 #[cfg(test)]
@@ -97,21 +74,23 @@ mod tests {
         assert_eq!(group.has_room(), has_room);
     }
 
-    #[test]
-    fn a_limit_stops_only_what_adds_to_it() {
+    #[rstest]
+    #[case::first_retained_vm(3, true, true)]
+    #[case::second_retained_vm(4, true, false)]
+    #[case::lowered_limit(4, false, true)]
+    fn retained_vms_exceed_the_totals_only_once(
+        #[case] vms: i64,
+        #[case] has_retained_vms: bool,
+        #[case] expected: bool,
+    ) {
         let limits = TotalLimits {
-            vms: Some(1),
-            storage_gb: Some(30),
+            vms: Some(3),
             ..TotalLimits::default()
         };
         let used = Amounts {
-            vms: 2,
-            ..Amounts::storage(20)
+            vms,
+            ..Amounts::default()
         };
-        assert_eq!(check("blue", limits, used, Amounts::storage(10)), Ok(()));
-        assert!(
-            check("blue", limits, used, Amounts::storage(11))
-                .is_err_and(|refusal| refusal.contains("limits.total.storageGB"))
-        );
+        assert_eq!(may_replace(limits, used, has_retained_vms), expected);
     }
 }

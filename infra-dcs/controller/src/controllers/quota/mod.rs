@@ -16,7 +16,11 @@ use observe::{Usage, size_of_volume};
 pub use status::{EFFECTS, register};
 
 use crate::{
-    api::{DCSCluster, DCSMachine, identity::Amounts},
+    api::{
+        DCSCluster, DCSMachine,
+        identity::{Amounts, TotalLimits},
+        limits::check_totals,
+    },
     caches::Caches,
 };
 
@@ -105,9 +109,9 @@ impl Quota {
         usage.sizes.remove(&request.resource);
         if !request
             .needed_by
-            .is_some_and(|machine| self.must_start(machine, &usage))
+            .is_some_and(|machine| self.must_start(machine, &usage, limits))
         {
-            decide::check(&name, limits, usage.total(), request.size)?;
+            check_totals(&name, limits, usage.total(), request.size)?;
         }
         reservations.insert(
             request.resource,
@@ -121,11 +125,12 @@ impl Quota {
     }
 
     /// Returns whether a machine replaces another, or its VM was permitted already.
-    fn must_start(&self, machine: &DCSMachine, usage: &Usage) -> bool {
+    fn must_start(&self, machine: &DCSMachine, usage: &Usage, limits: TotalLimits) -> bool {
+        let may_replace = decide::may_replace(limits, usage.total(), usage.has_retained_vms);
         let group = self
             .caches
             .group_of(machine)
             .and_then(|group| usage.groups.get(&group.name));
-        machine.spec.vm_urn.is_some() || group.is_some_and(|group| group.has_room())
+        machine.spec.vm_urn.is_some() || may_replace && group.is_some_and(|group| group.has_room())
     }
 }

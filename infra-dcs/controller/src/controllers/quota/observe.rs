@@ -19,6 +19,7 @@ pub(super) type Sizes = BTreeMap<String, Amounts>;
 pub(super) struct Usage {
     pub(super) sizes: Sizes,
     pub(super) groups: BTreeMap<String, GroupSize>,
+    pub(super) has_retained_vms: bool,
 }
 
 /// Returns the size of a machine's VM.
@@ -54,6 +55,7 @@ impl Usage {
         let mut usage = Self {
             sizes: Sizes::new(),
             groups: BTreeMap::new(),
+            has_retained_vms: false,
         };
         for infra in caches.infras_of_identity(&identity.name_any()) {
             // Any namespace can name the identity, and must not use up its totals by that.
@@ -119,6 +121,7 @@ impl Usage {
         for pool in caches.pools_retaining_vms_of(cluster) {
             for claim in ip_claims::from_pool(&pool).into_values() {
                 if claim.retained && claim.cluster == cluster.name {
+                    self.has_retained_vms = true;
                     let unknown = Amounts {
                         vms: 1,
                         ..Amounts::default()

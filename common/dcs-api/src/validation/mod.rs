@@ -1,21 +1,21 @@
 //! Validation rules that the schema cannot express. Each error names the field and how to correct
 //! it.
 
+pub mod class;
 mod cluster;
 mod load_balancer;
 mod machine;
 mod pool;
 mod pool_entries;
 mod pool_reference;
-mod pool_update;
-pub(super) mod ratchet;
+pub mod ratchet;
 pub mod related_objects;
 mod remediation;
 
 use std::net::IpAddr;
 
+use cluster_api::FieldError;
 use kubeadm::api::{v1beta2::TemplateMeta, validation::validate_metadata};
-use manager::webhook::FieldError;
 use serde::Serialize;
 
 pub use cluster::{cluster, cluster_template};
@@ -31,17 +31,20 @@ pub type ValidationResult = Result<Vec<String>, Vec<FieldError>>;
 const DNS_LABEL: &str =
     "must be 1 to 63 lower-case letters, digits and hyphens, and not begin or end with a hyphen";
 
+/// The invalid fields of an object.
 #[derive(Default)]
-struct Errors(Vec<FieldError>);
+pub struct Errors(Vec<FieldError>);
 
 /// What the validation of one object has found.
+#[derive(Default)]
 struct Findings {
     errors: Errors,
     warnings: Vec<String>,
 }
 
 impl Errors {
-    fn add(&mut self, field: impl Into<String>, message: impl Into<String>) {
+    /// Adds an invalid field.
+    pub fn add(&mut self, field: impl Into<String>, message: impl Into<String>) {
         self.0.push(FieldError::new(field, message));
     }
 
@@ -56,7 +59,8 @@ impl Errors {
         Self(ratchet::added(self.0, new, old, || validate(old).0))
     }
 
-    fn into_result(self, warnings: Vec<String>) -> ValidationResult {
+    /// Returns the errors, or else the warnings.
+    pub fn into_result(self, warnings: Vec<String>) -> ValidationResult {
         if self.0.is_empty() {
             Ok(warnings)
         } else {
@@ -65,7 +69,7 @@ impl Errors {
     }
 }
 
-fn template_metadata(metadata: Option<&crate::api::template::TemplateMeta>, errors: &mut Errors) {
+fn template_metadata(metadata: Option<&crate::template::TemplateMeta>, errors: &mut Errors) {
     let Some(metadata) = metadata else { return };
     let metadata = TemplateMeta {
         labels: metadata.labels.clone().unwrap_or_default(),

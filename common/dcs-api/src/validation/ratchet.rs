@@ -1,7 +1,7 @@
 //! Accepts updates of objects that violate newer rules, as long as the update does not change the
 //! invalid fields.
 
-use manager::webhook::FieldError;
+use cluster_api::FieldError;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Validation of `DCSRemediation` and its template.
 
 use super::{Errors, ValidationResult, template_metadata};
-use crate::api::{DCSRemediation, DCSRemediationSpec, DCSRemediationTemplate};
+use crate::{DCSRemediation, DCSRemediationSpec, DCSRemediationTemplate};
 
 /// Validates a `DCSRemediation`.
 pub fn remediation(new: &DCSRemediation) -> ValidationResult {

@@ -3,19 +3,21 @@
 use kubeadm::api::validation::is_subdomain;
 
 use super::{Errors, dns_servers, is_empty};
-use crate::api::DCSMachineSpec;
+use crate::{DCSMachineSpec, machine::PoolReference};
 
 /// Validates the reference, and the DNS servers for addresses of IPAM providers.
 pub(super) fn validate(spec: &DCSMachineSpec, path: &str, errors: &mut Errors) {
     let pool = &spec.ip_host_pool_ref;
-    let field = |name: &str| format!("{path}.ipHostPoolRef.{name}");
     let dns = spec
         .vm_config
         .as_ref()
         .and_then(|config| config.dns.as_ref());
     dns_servers(dns, &format!("{path}.vmConfig"), errors);
     if pool.name.is_empty() {
-        errors.add(field("name"), format!("must name a {}", pool.kind()));
+        errors.add(
+            format!("{path}.ipHostPoolRef.name"),
+            format!("must name a {}", pool.kind()),
+        );
     }
     if pool.own_pool().is_some() {
         if !is_empty(dns) {
@@ -23,8 +25,14 @@ pub(super) fn validate(spec: &DCSMachineSpec, path: &str, errors: &mut Errors) {
                            DCSIpHostnamePool";
             errors.add(format!("{path}.vmConfig.dns"), message);
         }
-        return;
+    } else {
+        of_ipam(pool, &format!("{path}.ipHostPoolRef"), errors);
     }
+}
+
+/// Validates the kind of an IPAM provider's pool. `path` is the field of the reference.
+pub(super) fn of_ipam(pool: &PoolReference, path: &str, errors: &mut Errors) {
+    let field = |name: &str| format!("{path}.{name}");
     let group = pool.group();
     let kind = pool.kind();
     if is_empty(pool.api_group.as_ref()) {

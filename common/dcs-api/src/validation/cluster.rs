@@ -5,10 +5,11 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
+use kube::ResourceExt;
 use kubeadm::api::validation::is_subdomain;
 
 use super::{DNS_LABEL, Errors, ValidationResult, is_dns_label, load_balancer, template_metadata};
-use crate::api::{
+use crate::{
     DCSCluster, DCSClusterSpec, DCSClusterTemplate, cluster::LoadBalancerType, service_addresses,
 };
 
@@ -29,10 +30,7 @@ fn cluster_alone(new: &DCSCluster) -> Errors {
     let mut errors = Errors::default();
     let spec = &new.spec;
     let balancer = &new.spec.control_plane_load_balancer;
-    let name = new.metadata.name.as_deref().unwrap_or_default();
-    if !is_dns_label(name) {
-        errors.add("metadata.name", format!("{name:?} {DNS_LABEL}"));
-    }
+    name(&new.name_any(), &mut errors);
     cluster_spec(spec, "spec", &mut errors);
     addresses_for_services(spec, &mut errors);
     if balancer.type_ == LoadBalancerType::Internal && balancer.host.parse::<Ipv4Addr>().is_err() {
@@ -61,7 +59,13 @@ fn cluster_alone(new: &DCSCluster) -> Errors {
     errors
 }
 
-fn addresses_for_services(spec: &DCSClusterSpec, errors: &mut Errors) {
+pub(super) fn name(name: &str, errors: &mut Errors) {
+    if !is_dns_label(name) {
+        errors.add("metadata.name", format!("{name:?} {DNS_LABEL}"));
+    }
+}
+
+pub(super) fn addresses_for_services(spec: &DCSClusterSpec, errors: &mut Errors) {
     let endpoint = spec.control_plane_load_balancer.host.parse::<IpAddr>().ok();
     let mut seen = BTreeSet::new();
     for (index, item) in spec.service_addresses.iter().enumerate() {

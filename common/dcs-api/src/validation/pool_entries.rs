@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use crate::{
     addressing::{Interface, interfaces},
-    api::pool::PoolEntry,
+    pool::PoolEntry,
 };
 
 /// Returns a message with both fields for each contradiction between two entries.

@@ -8,14 +8,13 @@ use cluster_api::v1beta2::Cluster;
 use ipnet::IpNet;
 use kube::ResourceExt;
 
-use crate::api::{
+use crate::{
+    NETWORK_PLUGIN,
     cluster::{LoadBalancer, LoadBalancerType},
     machine::NetworkConfig,
     pool::{Nic, ipv6_subnet},
 };
 
-/// Label of a Cluster with the network plugin that the templates install.
-const NETWORK_PLUGIN: &str = "infrastructure.cluster.x-k8s.io/network-plugin";
 const PODS: &str = "spec.clusterNetwork.pods";
 const SERVICES: &str = "spec.clusterNetwork.services";
 const HOST: &str = "controlPlaneLoadBalancer.host";

@@ -1,6 +1,6 @@
 //! Computes the bus and sequence number with which a disk is attached to a VM.
 
-use crate::api::pool::PersistentDisk;
+use crate::pool::PersistentDisk;
 
 /// Returns the sequence number of a persistent disk: after the system disk, which has 1, and the
 /// machine's data disks.

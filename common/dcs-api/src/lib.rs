@@ -1,5 +1,5 @@
-//! API types of this provider in `infrastructure.cluster.x-k8s.io/v1beta1`, with their schemas and
-//! validation.
+//! The kinds of the DCS provider in `infrastructure.cluster.x-k8s.io/v1beta1`, the variables of its
+//! class, and their rules. The provider and the plugin share them. This crate performs no I/O.
 //!
 //! Fields, limits and spelling are those of the published CRDs, including both `additionNic` and
 //! `additionalNic`. Additional fields implement the v1beta2 contract of Cluster API.
@@ -7,12 +7,15 @@
 //! Doc comments of the types are the descriptions in the CRDs, which `kubectl explain` shows to
 //! users.
 
+pub mod addressing;
+pub mod class;
 pub mod cluster;
 pub mod cluster_template;
 pub mod condition_types;
 pub mod crd;
 pub mod groups;
 pub mod identity;
+pub mod limits;
 pub mod machine;
 mod maximums;
 pub mod pool;
@@ -23,6 +26,7 @@ mod schema;
 pub mod sequence;
 pub mod service_addresses;
 pub mod template;
+pub mod validation;
 
 use cluster_api::conditions::{
     ConditionUpdate,
@@ -75,6 +79,11 @@ const COLLECTOR_FINALIZERS: [&str; 2] = ["foregroundDeletion", "orphan"];
 /// `MachineDeployment` run on different hosts. Core Cluster API copies it from the
 /// `MachineDeployment` to existing machines.
 pub const ANTI_AFFINITY: &str = "infrastructure.cluster.x-k8s.io/anti-affinity";
+
+/// Label of a Cluster with the network plugin that an add-on installs.
+pub const NETWORK_PLUGIN: &str = "infrastructure.cluster.x-k8s.io/network-plugin";
+/// Words in boot data that stand for a machine's provider ID, its address, and its zone.
+pub const PLACEHOLDERS: [&str; 3] = ["PROVIDER_ID", "NODE_IP", "FAILURE_DOMAIN_LABEL"];
 
 /// `LocalReference` refers to an object in the same namespace by its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -13,6 +13,11 @@ use super::{
     schema,
 };
 
+/// Annotation of a pool with its claims, as JSON.
+pub const CLAIMS_ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-claims";
+/// Annotation of a pool with the records of its volumes, as JSON.
+pub const DISKS_ANNOTATION: &str = "infrastructure.cluster.x-k8s.io/dcs-disks";
+
 /// `DCSIpHostnamePoolSpec` defines the desired state of a `DCSIpHostnamePool`: the IP addresses and
 /// host names that machines can claim, and the disks that survive their VMs.
 #[derive(

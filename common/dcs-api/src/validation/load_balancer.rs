@@ -1,6 +1,6 @@
 //! Validation rules for the component that serves the address of the API server.
 
-use crate::api::cluster::{LoadBalancer, LoadBalancerType};
+use crate::cluster::{LoadBalancer, LoadBalancerType};
 
 /// Port on which API servers listen unless kubeadm's `localAPIEndpoint.bindPort` is set.
 const API_SERVER_PORT: i32 = 6443;

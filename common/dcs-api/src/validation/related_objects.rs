@@ -5,13 +5,10 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use cluster_api::FieldError;
 use kube::ResourceExt;
-use manager::webhook::FieldError;
 
-use crate::{
-    addressing,
-    api::{DCSCluster, DCSIpHostnamePool, cluster::virtual_address, pool::PoolEntry},
-};
+use crate::{DCSCluster, DCSIpHostnamePool, addressing, cluster::virtual_address, pool::PoolEntry};
 
 /// Returns the field of a pool that has an IP address.
 fn place(pool: &DCSIpHostnamePool, address: &str) -> Option<String> {
@@ -56,15 +53,13 @@ pub fn cluster_address<'a>(
     taken.map(error).collect()
 }
 
-/// Warns if another cluster has the same virtual IP address or router ID. Whether they share a
-/// network is not known before they have machines.
+/// Warns if another cluster has the same endpoint, virtual IP address or router ID. Whether they
+/// share a network is not known before they have machines.
 pub fn other_clusters<'a>(
     new: &DCSCluster,
     clusters: impl IntoIterator<Item = &'a DCSCluster>,
 ) -> Vec<String> {
-    let Some(address) = virtual_address(new) else {
-        return Vec::new();
-    };
+    let own = &new.spec.control_plane_load_balancer;
     let vrid = |cluster: &DCSCluster| cluster.spec.control_plane_load_balancer.vrid;
     let is_other = |other: &&DCSCluster| {
         (other.namespace(), other.name_any()) != (new.namespace(), new.name_any())
@@ -76,7 +71,17 @@ pub fn other_clusters<'a>(
         } else {
             "a DCSCluster of another namespace".to_owned()
         };
-        if virtual_address(other)? == address {
+        let its = &other.spec.control_plane_load_balancer;
+        let Some((address, its_address)) = virtual_address(new).zip(virtual_address(other)) else {
+            return ((&own.host, own.port) == (&its.host, its.port)).then(|| {
+                format!(
+                    "spec.controlPlaneLoadBalancer.host: {}:{} is also the endpoint of {name}; in \
+                     the same network, it can lead to only one of the clusters",
+                    own.host, own.port
+                )
+            });
+        };
+        if its_address == address {
             return Some(format!(
                 "spec.controlPlaneLoadBalancer.host: {address} is also the virtual IP address of \
                  {name}; in the same network, this cluster gets no control plane machine"
@@ -339,8 +344,12 @@ mod tests {
             warned(&cluster("ns", "internal", "10.0.0.8"))
                 .contains("router ID of a DCSCluster of another namespace;")
         );
+        assert!(
+            warned(&cluster("ns", "external", "10.0.0.7"))
+                .contains("endpoint of a DCSCluster of another namespace;")
+        );
         assert_eq!(
-            warned(&cluster("ns", "external", "10.0.0.7")) + &warned(&other[0]),
+            warned(&cluster("ns", "external", "10.0.0.8")) + &warned(&other[0]),
             ""
         );
     }

@@ -2,10 +2,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::{pool::ipv6, *};
-use crate::{
-    api::{DCSCluster, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate},
-    records::{disks, ip_claims},
-};
+use crate::{DCSCluster, DCSClusterTemplate, DCSIpHostnamePool, DCSMachine, DCSMachineTemplate};
 
 fn object<K: serde::de::DeserializeOwned>(kind: &str, spec: &Value) -> K {
     serde_json::from_value(json!({
@@ -181,7 +178,7 @@ fn rejects_endpoint_change_when_ready() {
         "credentialSecretRef": {"name": "new"},
     }));
     assert!(cluster(Some(&old), &new).is_ok());
-    old.status = Some(crate::api::DCSClusterStatus {
+    old.status = Some(crate::DCSClusterStatus {
         ready: Some(true),
         ..Default::default()
     });
@@ -203,7 +200,7 @@ fn internal(image: Option<&str>) -> DCSCluster {
 #[test]
 fn allows_other_keepalived_image_when_ready() {
     let mut old = internal(Some("registry.local/keepalived:1"));
-    old.status = Some(crate::api::DCSClusterStatus {
+    old.status = Some(crate::DCSClusterStatus {
         ready: Some(true),
         ..Default::default()
     });
@@ -377,7 +374,7 @@ fn rejects_machine_field_change(#[case] change: Value, #[case] expected: &[&str]
 #[case::spread(json!({"controlPlaneHA": {"enabled": true}}), &[])]
 fn rejects_field_change_of_ready_cluster(#[case] change: Value, #[case] expected: &[&str]) {
     let mut old = cluster_of(&json!({}));
-    old.status = Some(crate::api::DCSClusterStatus {
+    old.status = Some(crate::DCSClusterStatus {
         ready: Some(true),
         ..Default::default()
     });
@@ -385,32 +382,6 @@ fn rejects_field_change_of_ready_cluster(#[case] change: Value, #[case] expected
 }
 
 /// Changes one field of a persistent disk.
-#[rstest]
-#[case::format(json!({"format": "ext4"}), &["spec.pool[0].persistentDisk"])]
-#[case::options(json!({"options": ["-K"]}), &["spec.pool[0].persistentDisk"])]
-#[case::bus(json!({"pciType": "SCSI"}), &["spec.pool[0].persistentDisk"])]
-#[case::slot(json!({"slot": 1}), &["spec.pool[0].persistentDisk"])]
-#[case::size(json!({"quantityGB": 20}), &[])]
-#[case::path(json!({"path": "/var/other", "mountOptions": ["noatime"]}), &[])]
-fn rejects_pool_disk_change(#[case] change: Value, #[case] expected: &[&str]) {
-    let disk = json!({
-        "slot": 0,
-        "quantityGB": 10,
-        "datastoreName": "d",
-        "format": "xfs",
-        "path": "/var/cpaas",
-    });
-    let pool_with = |disk: Value| {
-        pool_of(&[merged(
-            entry("10.0.0.7"),
-            &json!({"persistentDisk": [disk]}),
-        )])
-    };
-    let old = pool_with(disk.clone());
-    let new = pool_with(merged(disk, &change));
-    assert_eq!(fields(pool(Some(&old), &new)), expected);
-}
-
 #[test]
 fn warns_about_missing_recommended_disk() {
     let warnings = template(
@@ -501,112 +472,6 @@ fn rejects_duplicate_address_in_pool() {
             &pool_of(&[entry("10.0.0.7"), entry("10.0.0.7")])
         )),
         ["spec.pool[1].ip"]
-    );
-}
-
-#[test]
-fn warns_of_removal_of_claimed_entry_and_rejects_that_of_its_disks() {
-    let disk = json!({"persistentDisk": [{"slot": 0, "quantityGB": 1, "datastoreName": "d"}]});
-    let mut old = pool_of(&[merged(entry("10.0.0.7"), &disk), entry("10.0.0.8")]);
-    let held = ip_claims::IpClaims::from([(
-        "10.0.0.7".to_owned(),
-        ip_claims::IpClaim {
-            vm: "urn:vm".into(),
-            ..ip_claims::IpClaim::new("m-0")
-        },
-    )]);
-    old.metadata.annotations = Some([ip_claims::to_annotation(&held)].into());
-    let warnings = pool(Some(&old), &pool_of(&[entry("10.0.0.8")])).unwrap();
-    assert_eq!(
-        warnings,
-        ["spec.pool: the VM of DCSMachine m-0 keeps the address 10.0.0.7"]
-    );
-    assert!(pool(Some(&old), &pool_of(&[merged(entry("10.0.0.7"), &disk)])).is_ok());
-    assert_eq!(
-        fields(pool(Some(&old), &pool_of(&[entry("10.0.0.7")]))),
-        ["spec.pool[0].persistentDisk"]
-    );
-}
-
-#[test]
-fn lets_existing_volume_only_grow() {
-    let disk = |size: i64| {
-        pool_of(&[merged(
-            entry("10.0.0.7"),
-            &json!({"persistentDisk": [{"slot": 0, "quantityGB": size, "datastoreName": "d"}]}),
-        )])
-    };
-    let record = disks::DiskRecord {
-        volume: Some("urn:v".into()),
-        datastore: "urn:ds".into(),
-        size: 40,
-        ..disks::DiskRecord::default()
-    };
-    let records = disks::DiskRecords::from([(disks::DiskKey::new("10.0.0.7", 0), record)]);
-    let with_volume = |size: i64| {
-        let mut pool = disk(size);
-        let annotation = (
-            disks::ANNOTATION.to_owned(),
-            disks::to_annotation(&records).unwrap(),
-        );
-        pool.metadata.annotations = Some([annotation].into());
-        pool
-    };
-    let mut elsewhere = with_volume(40);
-    elsewhere.spec.pool[0].persistent_disk[0].datastore_name = Some("other".into());
-    let warnings = pool(Some(&with_volume(40)), &elsewhere).unwrap();
-    assert!(
-        warnings.len() == 1 && warnings[0].contains("stays on urn:ds"),
-        "{warnings:?}"
-    );
-    assert_eq!(
-        fields(pool(Some(&with_volume(40)), &disk(30))),
-        ["spec.pool[0].persistentDisk.quantityGB"]
-    );
-    assert!(pool(Some(&with_volume(40)), &disk(60)).is_ok());
-    assert!(
-        pool(Some(&with_volume(60)), &disk(40)).is_ok(),
-        "a wrong size can be corrected"
-    );
-    assert!(
-        pool(Some(&disk(40)), &disk(60)).is_ok(),
-        "the volume does not exist yet"
-    );
-}
-
-#[test]
-fn rejects_swap_of_mount_points_with_data() {
-    let with = |paths: [&str; 2]| {
-        let disk = |slot: usize| {
-            json!({
-                "slot": slot,
-                "quantityGB": 1,
-                "datastoreName": "d",
-                "path": paths[slot],
-            })
-        };
-        let mut pool = pool_of(&[merged(
-            entry("10.0.0.7"),
-            &json!({"persistentDisk": [disk(0), disk(1)]}),
-        )]);
-        let record = disks::DiskRecord {
-            volume: Some("urn:v".into()),
-            size: 1,
-            ..disks::DiskRecord::default()
-        };
-        let records =
-            disks::to_annotation(&[(disks::DiskKey::new("10.0.0.7", 0), record)].into()).unwrap();
-        pool.metadata.annotations = Some([(disks::ANNOTATION.to_owned(), records)].into());
-        pool
-    };
-    let old = with(["/var/a", "/var/b"]);
-    assert_eq!(
-        fields(pool(Some(&old), &with(["/var/b", "/var/a"]))),
-        ["spec.pool[0].persistentDisk.path"]
-    );
-    assert_eq!(
-        pool(Some(&old), &with(["/var/c", "/var/b"])).unwrap().len(),
-        1
     );
 }
 

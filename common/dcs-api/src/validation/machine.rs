@@ -6,7 +6,7 @@ use super::{
     Errors, Findings, ValidationResult, exclusive, format_is_valid, is_empty, mount_point,
     pool_reference, template_metadata,
 };
-use crate::api::{
+use crate::{
     DCSMachine, DCSMachineSpec, DCSMachineTemplate,
     machine::{DiskSpec, Location, VmConfig},
 };
@@ -214,22 +214,34 @@ fn disks(disks: &[DiskSpec], path: &str, errors: &mut Errors) -> Vec<String> {
             );
         }
         if let Some(mounted) = &disk.path {
-            mount_point(mounted, &format!("{at}.path"), errors);
-            if !paths.insert(mounted) {
-                errors.add(
-                    format!("{at}.path"),
-                    format!("{mounted} is the mount point of another disk"),
-                );
-            }
+            unused_mount_point(mounted, &format!("{at}.path"), &mut paths, errors);
         }
         if system && disk.path.is_some() {
             errors.add(format!("{at}.path"), "must be empty for the system disk");
         }
         format_is_valid(disk.format.as_ref(), &format!("{at}.format"), errors);
     }
+    missing_disks(&paths, &field)
+}
+
+/// Validates a mount point, and adds it to those of the machine.
+pub(super) fn unused_mount_point<'a>(
+    path: &'a str,
+    field: &str,
+    used: &mut BTreeSet<&'a str>,
+    errors: &mut Errors,
+) {
+    mount_point(path, field, errors);
+    if !used.insert(path) {
+        errors.add(field, format!("{path} is the mount point of another disk"));
+    }
+}
+
+/// Returns a warning for each directory that should have its own disk.
+pub(super) fn missing_disks(mount_points: &BTreeSet<&str>, field: &str) -> Vec<String> {
     EXPECTED_DISKS
         .iter()
-        .filter(|expected| !paths.contains(&(**expected).to_owned()))
+        .filter(|expected| !mount_points.contains(**expected))
         .map(|expected| {
             format!(
                 "{field}: no disk has the path {expected}; its data will be stored on the system \

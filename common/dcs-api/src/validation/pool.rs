@@ -10,15 +10,12 @@ use kube::ResourceExt;
 
 use super::{
     DNS_LABEL, Errors, Findings, ValidationResult, dns_servers, exclusive, format_is_valid,
-    is_dns_label, is_empty, mount_point, pool_entries, pool_update,
+    is_dns_label, is_empty, mount_point, pool_entries,
 };
 use crate::{
+    DCSIpHostnamePool,
     addressing::{self, Contradiction, Kind},
-    api::{
-        DCSIpHostnamePool,
-        pool::{PersistentDisk, PoolEntry, ipv6_subnet},
-    },
-    records::{disks, ip_claims},
+    pool::{CLAIMS_ANNOTATION, DISKS_ANNOTATION, PersistentDisk, PoolEntry, ipv6_subnet},
 };
 
 /// Maximum size of all annotations of an object, in bytes.
@@ -38,14 +35,8 @@ const LAST_SEQUENCE: i64 = 25;
 
 /// Validates a `DCSIpHostnamePool`.
 pub fn pool(old: Option<&DCSIpHostnamePool>, new: &DCSIpHostnamePool) -> ValidationResult {
-    let Findings {
-        errors,
-        mut warnings,
-    } = pool_alone(new, old.is_none() && has_existed(new));
+    let Findings { errors, warnings } = pool_alone(new, old.is_none() && has_existed(new));
     let mut errors = errors.of_update(new, old, |old| pool_alone(old, false).errors);
-    if let Some(old) = old {
-        warnings.extend(pool_update::validate(old, new, &mut errors));
-    }
     let needed = record_size(new);
     if needed > ANNOTATIONS_LIMIT && old.is_none_or(|old| record_size(old) < needed) {
         let disks: usize = new
@@ -67,7 +58,7 @@ pub fn pool(old: Option<&DCSIpHostnamePool>, new: &DCSIpHostnamePool) -> Validat
 /// Returns the size of the pool's annotations when all entries are claimed and all disks are in
 /// use, in bytes.
 fn record_size(pool: &DCSIpHostnamePool) -> usize {
-    let records = [ip_claims::ANNOTATION, disks::ANNOTATION];
+    let records = [CLAIMS_ANNOTATION, DISKS_ANNOTATION];
     let others = pool
         .metadata
         .annotations
@@ -83,7 +74,7 @@ fn record_size(pool: &DCSIpHostnamePool) -> usize {
 
 /// Returns whether a move or restore creates the pool.
 fn has_existed(pool: &DCSIpHostnamePool) -> bool {
-    let has_record = [ip_claims::ANNOTATION, disks::ANNOTATION]
+    let has_record = [CLAIMS_ANNOTATION, DISKS_ANNOTATION]
         .iter()
         .any(|record| pool.annotations().contains_key(*record));
     has_record || pool.labels().contains_key("velero.io/restore-name")

@@ -1,0 +1,356 @@
+//! Validates the variables of a Cluster of the class, before Cluster API derives objects from them.
+//!
+//! Only a value that can never work is refused. The schemas of the class and its admission policy
+//! have the rules that need no code.
+
+use std::collections::BTreeSet;
+
+use cluster_api::FieldError;
+use kube::ResourceExt;
+use kubeadm::api::validation::dns_version;
+
+use super::{Errors, Findings, ValidationResult, cluster, machine, pool_reference};
+use crate::{
+    NETWORK_PLUGIN, PLACEHOLDERS,
+    class::{Definition, Group, in_terms_of_variables},
+    machine::PoolReference,
+};
+
+/// Files that the provider writes after those of the user.
+const FILES_OF_PROVIDER: [&str; 2] = ["/etc/hostname", "/etc/resolv.conf"];
+/// The parts of `/usr` that the node image lets users write.
+const WRITABLE_IN_USR: [&str; 2] = ["/usr/local/", "/usr/libexec/kubernetes/"];
+/// The labels of Kubernetes that a kubelet may give its Node, beside those of [`KUBELET_DOMAINS`].
+const KUBELET_LABELS: [&str; 10] = [
+    "beta.kubernetes.io/arch",
+    "beta.kubernetes.io/instance-type",
+    "beta.kubernetes.io/os",
+    "failure-domain.beta.kubernetes.io/region",
+    "failure-domain.beta.kubernetes.io/zone",
+    "kubernetes.io/arch",
+    "kubernetes.io/hostname",
+    "kubernetes.io/os",
+    "topology.kubernetes.io/region",
+    "topology.kubernetes.io/zone",
+];
+const KUBELET_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
+
+/// Validates a Cluster. What the stored one has too is not reported again.
+pub fn variables(old: Option<&Definition>, new: &Definition) -> ValidationResult {
+    let found = alone(new);
+    let known = old.map(alone).unwrap_or_default();
+    let mut warnings = added(found.warnings, &known.warnings);
+    warnings.extend(old.and_then(|old| lowered_dns(old, new)));
+    Errors(added(found.errors.0, &known.errors.0)).into_result(warnings)
+}
+
+/// Returns each finding that is not known, once. Groups share most variables.
+pub fn added<T: PartialEq>(found: Vec<T>, known: &[T]) -> Vec<T> {
+    let mut added = Vec::new();
+    for finding in found {
+        if !known.contains(&finding) && !added.contains(&finding) {
+            added.push(finding);
+        }
+    }
+    added
+}
+
+impl Findings {
+    fn warn(&mut self, field: &str, message: &str) {
+        self.warnings.push(format!("{field}: {message}"));
+    }
+}
+
+fn alone(definition: &Definition) -> Findings {
+    let mut found = Findings::default();
+    cluster::name(&definition.cluster.name_any(), &mut found.errors);
+    cluster::addresses_for_services(&definition.infrastructure(), &mut found.errors);
+    for FieldError { field, message } in &mut found.errors.0 {
+        *field = in_terms_of_variables(field);
+        *message = in_terms_of_variables(message);
+    }
+    whole_cluster(definition, &mut found);
+    for group in &definition.groups {
+        placement(group, &mut found);
+        disks(group, &mut found);
+        files(group, &mut found);
+        placeholders(group, &mut found);
+        node_labels(group, &mut found.errors);
+        core_dns(group, definition.control_plane(), &mut found);
+    }
+    found
+}
+
+fn whole_cluster(definition: &Definition, found: &mut Findings) {
+    let group = definition.control_plane();
+    let variables = &group.variables;
+    let plugin = definition.cluster.labels().get(NETWORK_PLUGIN);
+    if variables.kube_proxy == Some(false) && plugin.is_some_and(|plugin| plugin == "flannel") {
+        found.warn(
+            &group.field("kubeProxy", ""),
+            "the add-on flannel does not start without kube-proxy; use another network plugin",
+        );
+    }
+    if variables.placement.etcd_datastore.is_some() && variables.disks.etcd == 0 {
+        found.warn(
+            &group.field("placement", ".etcdDatastore"),
+            "has no effect while disks.etcdGB is 0",
+        );
+    }
+}
+
+fn placement(group: &Group, found: &mut Findings) {
+    let variables = &group.variables;
+    if let Some(pool) = &variables.pool
+        && let Some(ipam) = &pool.ipam
+    {
+        let reference = PoolReference {
+            api_group: ipam.api_group.clone(),
+            kind: Some(ipam.kind.clone()),
+            name: pool.name.clone(),
+        };
+        pool_reference::of_ipam(&reference, &group.field("pool", ".ipam"), &mut found.errors);
+    }
+    if !group.overrides("placement") {
+        return;
+    }
+    if variables.placement.compute_cluster.is_some() && group.spec.failure_domain.is_some() {
+        found.warn(
+            &group.field("placement", ".computeCluster"),
+            "has no effect, because the group has a failureDomain",
+        );
+    }
+    if variables.placement.etcd_datastore.is_some() && !group.is_control_plane() {
+        found.warn(
+            &group.field("placement", ".etcdDatastore"),
+            "has no effect on workers",
+        );
+    }
+}
+
+fn disks(group: &Group, found: &mut Findings) {
+    let extra = &group.variables.extra_disks;
+    let mut used: Vec<_> = group.data_disks().map(|(path, _)| path).collect();
+    used.truncate(used.len() - extra.len());
+    let mut used = BTreeSet::from_iter(used);
+    for (index, disk) in extra.iter().enumerate() {
+        let field = group.field("extraDisks", &format!("[{index}].path"));
+        machine::unused_mount_point(&disk.path, &field, &mut used, &mut found.errors);
+    }
+    let missing = machine::missing_disks(&used, &group.field("disks", ""));
+    found.warnings.extend(missing);
+}
+
+fn files(group: &Group, found: &mut Findings) {
+    let registry = group.variables.registry.as_ref();
+    let of_registry = registry.map(|registry| {
+        let name = registry.name.rsplit("://").next().unwrap_or_default();
+        let host = name.split('/').next().unwrap_or_default();
+        format!("/etc/containerd/certs.d/{host}/hosts.toml")
+    });
+    for (index, file) in group.variables.files.iter().enumerate() {
+        let field = group.field("files", &format!("[{index}].path"));
+        let path = &file.path;
+        let is_writable = WRITABLE_IN_USR.iter().any(|part| path.starts_with(part));
+        if of_registry.as_ref() == Some(path) {
+            let message = format!("the class writes {path} for the variable registry");
+            found.errors.add(field, message);
+        } else if FILES_OF_PROVIDER.contains(&path.as_str()) {
+            let message = format!("the provider writes {path} from the entry of the pool");
+            found.warn(&field, &message);
+        } else if path.starts_with("/usr/") && !is_writable {
+            let message = format!(
+                "Basalt's node image cannot write {path}, so no node would start; use /usr/local"
+            );
+            found.warn(&field, &message);
+        }
+    }
+}
+
+/// The texts are not quoted, because they can have passwords.
+fn placeholders(group: &Group, found: &mut Findings) {
+    let variables = &group.variables;
+    let files = variables.files.iter();
+    let contents = files.map(|file| file.content.as_deref().unwrap_or_default());
+    let before = variables.pre_kubeadm_commands.iter().map(String::as_str);
+    let after = variables.post_kubeadm_commands.iter().map(String::as_str);
+    for (variable, texts) in [
+        ("files", contents.collect::<Vec<_>>()),
+        ("preKubeadmCommands", before.collect()),
+        ("postKubeadmCommands", after.collect()),
+    ] {
+        for (index, text) in texts.into_iter().enumerate() {
+            let is_used = |name: &&str| ignition::contains_token(text, name);
+            for name in PLACEHOLDERS.into_iter().filter(is_used) {
+                let message = format!(
+                    "the provider replaces the word {name} by its value for each machine, in \
+                     files and in the commands of Ignition; rename it if you mean something else"
+                );
+                found.warn(&group.field(variable, &format!("[{index}]")), &message);
+            }
+        }
+    }
+}
+
+fn node_labels(group: &Group, errors: &mut Errors) {
+    let labels = group.variables.kubelet_arguments.get("node-labels");
+    for label in labels.into_iter().flat_map(|labels| labels.split(',')) {
+        let key = label.split('=').next().unwrap_or_default().trim();
+        let (domain, _) = key.split_once('/').unwrap_or_default();
+        let is_in = |parent: &&str| domain == *parent || domain.ends_with(&format!(".{parent}"));
+        if ["kubernetes.io", "k8s.io"].iter().any(is_in)
+            && !KUBELET_DOMAINS.iter().any(is_in)
+            && !KUBELET_LABELS.contains(&key)
+        {
+            errors.add(
+                group.field("kubeletArguments", ".node-labels"),
+                format!("a kubelet does not start with {key}; use metadata.labels of the group"),
+            );
+        }
+    }
+}
+
+fn dns_tag(group: &Group) -> Option<&str> {
+    group.release()?.core_dns.as_deref()
+}
+
+fn core_dns(group: &Group, control_plane: &Group, found: &mut Findings) {
+    let Some(tag) = dns_tag(group) else { return };
+    let field = group.field("versions", "");
+    if group.is_control_plane() && dns_version(tag).is_none() {
+        let message = format!("coreDNS {tag:?} must begin with a version, such as v1.12.4");
+        found.errors.add(field, message);
+    } else if group.overrides("versions") && dns_tag(control_plane) != Some(tag) {
+        found.warn(&field, "coreDNS has no effect in a group of workers");
+    }
+}
+
+fn lowered_dns(old: &Definition, new: &Definition) -> Option<String> {
+    let before = dns_tag(old.control_plane())?;
+    let after = dns_tag(new.control_plane())?;
+    (dns_version(after)? < dns_version(before)?).then(|| {
+        format!(
+            "{}: if CoreDNS {before} runs, it is not downgraded to {after}",
+            new.control_plane().field("versions", "")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn definition(of_cluster: &Value, of_workers: &Value) -> Definition {
+        let list = |values: &Value| -> Value {
+            let values = values.as_object().into_iter().flatten();
+            values
+                .map(|(name, value)| json!({"name": name, "value": value}))
+                .collect()
+        };
+        let mut values = json!({
+            "controlPlaneEndpoint": {"host": "10.0.0.1"},
+            "controlPlaneMaxSurge": 1,
+            "credentialsSecret": "s",
+            "versions": versions("v1.14.2"),
+            "placement": {"switch": "s", "portGroup": "p", "datastore": "d"},
+            "size": {"cpus": 4, "memoryMB": 8192},
+            "disks": {"systemGB": 0, "containerdGB": 1, "kubeletGB": 1, "etcdGB": 1},
+        });
+        json_patch::merge(&mut values, of_cluster);
+        let group = json!({"name": "w", "variables": {"overrides": list(of_workers)}});
+        let topology = json!({
+            "classRef": {"name": "basalt-v1"},
+            "version": "v1.36.8",
+            "variables": list(&values),
+            "workers": {"machineDeployments": [group]},
+        });
+        let metadata = json!({"name": "c", "labels": {NETWORK_PLUGIN: "flannel"}});
+        Definition::read(&json!({"metadata": metadata, "spec": {"topology": topology}})).unwrap()
+    }
+
+    fn versions(tag: &str) -> Value {
+        json!([{"kubernetes": "v1.36.8", "vmTemplate": "t", "coreDNS": tag}])
+    }
+
+    /// Returns the verdict on an edit, and the fields. Applied again, it must have no finding.
+    fn verdict(of_cluster: &Value, of_workers: &Value) -> String {
+        let edited = definition(of_cluster, of_workers);
+        assert_eq!(variables(Some(&edited), &edited), Ok(Vec::new()));
+        let old = definition(&json!({}), &json!({}));
+        let (verdict, lines) = match variables(Some(&old), &edited) {
+            Ok(warnings) => ("warn", warnings),
+            Err(errors) => ("refuse", errors.iter().map(ToString::to_string).collect()),
+        };
+        let fields = lines.iter().filter_map(|line| line.split(':').next());
+        let found: Vec<_> = fields.map(|field| format!("{verdict} {field}")).collect();
+        found.join(", ").replace("spec.topology.variables", "")
+    }
+
+    #[rstest]
+    #[case::reversed(
+        json!({"serviceAddresses": ["10.0.0.9-10.0.0.8"]}),
+        "refuse [serviceAddresses].value[0]"
+    )]
+    #[case::endpoint(
+        json!({"serviceAddresses": ["10.0.0.9", "10.0.0.0/30"]}),
+        "refuse [serviceAddresses].value[1]"
+    )]
+    #[case::ipam(
+        json!({"pool": {"name": "p", "ipam": {"apiGroup": "a/v1", "kind": "A"}}}),
+        "refuse [pool].value.ipam.apiGroup"
+    )]
+    #[case::mounted_twice(
+        json!({"extraDisks": [{"path": "/var/lib/kubelet", "sizeGB": 1}]}),
+        "refuse [extraDisks].value[0].path"
+    )]
+    #[case::no_disk(json!({"disks": {"kubeletGB": 0}}), "warn [disks].value")]
+    #[case::own_disk(
+        json!({"disks": {"kubeletGB": 0}, "extraDisks": [{"path": "/var/lib/kubelet", "sizeGB": 1}]}),
+        ""
+    )]
+    #[case::no_etcd_disk(
+        json!({"disks": {"etcdGB": 0}, "placement": {"etcdDatastore": "d"}}),
+        "warn [placement].value.etcdDatastore"
+    )]
+    #[case::file_of_registry(
+        json!({
+            "registry": {"name": "https://r:1/k"},
+            "files": [{"path": "/etc/containerd/certs.d/r:1/hosts.toml"}],
+        }),
+        "refuse [files].value[0].path"
+    )]
+    #[case::read_only(
+        json!({"files": [{"path": "/usr/local/a"}, {"path": "/usr/bin/a"}]}),
+        "warn [files].value[1].path"
+    )]
+    #[case::overwritten(json!({"files": [{"path": "/etc/hostname"}]}), "warn [files].value[0].path")]
+    #[case::placeholder(
+        json!({"preKubeadmCommands": ["NODE_IP=1; echo $NODE_IP", "export NODE_IP"]}),
+        "warn [preKubeadmCommands].value[1]"
+    )]
+    #[case::role(
+        json!({"kubeletArguments": {"node-labels": "a=b,node-role.kubernetes.io/web="}}),
+        "refuse [kubeletArguments].value.node-labels"
+    )]
+    #[case::own_labels(
+        json!({"kubeletArguments": {"node-labels": "a.node.kubernetes.io/b=c,kubernetes.io/os=d"}}),
+        ""
+    )]
+    #[case::tag(json!({"versions": versions("v1.14.2.1")}), "refuse [versions].value")]
+    #[case::lower_tag(json!({"versions": versions("v1.13.1")}), "warn [versions].value")]
+    #[case::flannel(json!({"kubeProxy": false}), "warn [kubeProxy].value")]
+    fn names_the_variable_once(#[case] values: Value, #[case] expected: &str) {
+        assert_eq!(verdict(&values, &json!({})), expected);
+    }
+
+    #[test]
+    fn names_the_override_of_a_group() {
+        assert_eq!(
+            verdict(&json!({}), &json!({"versions": versions("v1.15.0")})),
+            "warn spec.topology.workers.machineDeployments[w].variables.overrides[versions].value"
+        );
+    }
+}

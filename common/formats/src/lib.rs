@@ -1,0 +1,7 @@
+//! Files that one program of Basalt writes and another one reads. Each has one type, so that a
+//! renamed field cannot switch a check off.
+
+pub mod bundle;
+mod inventory;
+
+pub use inventory::Inventory;

@@ -1,0 +1,82 @@
+//! Tells the user of the class at once what the webhooks of the derived objects would tell only core
+//! Cluster API.
+//!
+//! A conflict with another object is a warning, because that object can change next.
+
+use dcs_api::{
+    DCSCluster,
+    class::{Definition, in_terms_of_variables},
+    limits::LimitCheck,
+    validation::{
+        ValidationResult,
+        class::{added, variables},
+    },
+};
+use manager::{
+    ObjectKey,
+    webhook::{Operation, Request},
+};
+
+use super::{doubts_about_endpoint, related_to_cluster};
+use crate::caches::Caches;
+
+/// Validates a Cluster. A move or a restore creates it paused, and must not fail.
+pub(super) fn admit(
+    caches: &Caches,
+    request: &Request,
+    has_load_balancer_image: bool,
+) -> ValidationResult {
+    let is_moved =
+        request.operation == Operation::Create && request.object["spec"]["paused"] == true;
+    let Some(new) = Definition::read(&request.object).filter(|_| !is_moved) else {
+        return Ok(Vec::new());
+    };
+    let old = Definition::read(&request.old);
+    let mut warnings = variables(old.as_ref(), &new)?;
+
+    let before = old.as_ref().map(|old| infrastructure(caches, old));
+    let conflicts = |definition: &Definition| {
+        let infra = infrastructure(caches, definition);
+        let mut found = related_to_cluster(caches, before.as_ref(), &infra)
+            .unwrap_or_else(|errors| errors.iter().map(ToString::to_string).collect());
+        found.extend(doubts_about_endpoint(
+            caches,
+            &infra,
+            has_load_balancer_image,
+        ));
+        for text in &mut found {
+            *text = in_terms_of_variables(text);
+        }
+        found.extend(exceeded_limits(caches, &infra, definition));
+        found
+    };
+    let known = old.as_ref().map(conflicts).unwrap_or_default();
+    warnings.extend(added(conflicts(&new), &known));
+    Ok(warnings)
+}
+
+/// The metadata of the stored `DCSCluster` leads to the machines of the cluster.
+fn infrastructure(caches: &Caches, definition: &Definition) -> DCSCluster {
+    let stored = caches.infras.get(&ObjectKey::of(&definition.cluster));
+    let metadata = stored
+        .as_ref()
+        .map_or(&definition.cluster.metadata, |stored| &stored.metadata);
+    DCSCluster {
+        metadata: metadata.clone(),
+        spec: definition.infrastructure(),
+        status: None,
+    }
+}
+
+/// A namespace that may not use the identity learns nothing about its limits.
+fn exceeded_limits(caches: &Caches, infra: &DCSCluster, definition: &Definition) -> Vec<String> {
+    let access = caches.identities.access(infra).ok();
+    let identity = access.and_then(|access| access.identity);
+    let Some(mut limits) = identity.as_deref().and_then(LimitCheck::new) else {
+        return Vec::new();
+    };
+    for group in &definition.groups {
+        limits.group(group);
+    }
+    limits.take().iter().map(ToString::to_string).collect()
+}
