@@ -35,7 +35,7 @@ pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
     command::output(prepared.add_image("busybox").args(programs)).map(drop)
 }
 
-/// Does the same for the images of other projects that a management cluster runs.
+/// Does the same for the other images of a bundle.
 pub fn prepare_management(prepared: &Prepared, progress: &Progress) -> Result<()> {
     let cert_manager = toolchain::program("cert-manager", "cert-manager", Build::Debug, progress)?;
     for role in ["controller", "cainjector", "webhook", "acmesolver"] {
@@ -48,6 +48,9 @@ pub fn prepare_management(prepared: &Prepared, progress: &Progress) -> Result<()
             &cert_manager,
         )?;
     }
+    let name = "metrics-server";
+    let metrics = toolchain::program(name, name, Build::Debug, progress)?;
+    add(prepared, name, &["/metrics-server"], NOT_ROOT, &metrics)?;
     let core = prepared.tool("capi-manager");
     add(
         prepared,

@@ -43,7 +43,7 @@ pub enum Need {
     Release,
     /// The providers and the plugin of a release for arm64, and an emulator.
     Arm64,
-    /// The images of core Cluster API and of cert-manager, and Helm for the latter's manifest.
+    /// The images of core Cluster API, metrics-server and cert-manager, and Helm for its manifest.
     ManagementImages,
     /// Guest images with the newest minor version of Kubernetes.
     NextKubernetes,

@@ -44,8 +44,8 @@ spec:
     expression: variables.topology.?controlPlane.?replicas.orValue(1)
   - name: neverOverridden
     expression: >-
-      ['controlPlaneArguments', 'controlPlaneEndpoint', 'controlPlaneHA', 'controlPlaneMaxSurge', 'credentialsSecret',
-      'failureDomains', 'identity', 'oidc', 'podSecurity', 'serviceAddresses']
+      ['certSANs', 'controlPlaneArguments', 'controlPlaneEndpoint', 'controlPlaneHA', 'controlPlaneMaxSurge',
+      'credentialsSecret', 'failureDomains', 'identity', 'kubeProxy', 'oidc', 'podSecurity', 'serviceAddresses']
   validations:
   # Cluster API does not let a version be lowered again.
   - expression: >-
@@ -88,6 +88,12 @@ spec:
     message: "spec.clusterNetwork.pods.cidrBlocks: is required, such as 10.244.0.0/16"
   - expression: oldObject == null || object.spec.?clusterNetwork == oldObject.spec.?clusterNetwork
     message: "spec.clusterNetwork: cannot be changed; create another cluster instead"
+  # Only `kubeadm init` installs kube-proxy. A schema does not see that a variable is added or removed.
+  - expression: >-
+      oldObject == null || oldObject.spec.?topology.?classRef.?name.orValue('') != 'basalt-v1' ||
+      variables.ofCluster.exists(variable, variable.name == 'kubeProxy' && variable.value == false) ==
+      oldObject.spec.topology.?variables.orValue([]).exists(variable, variable.name == 'kubeProxy' && variable.value == false)
+    message: "kubeProxy: cannot be changed; create another cluster instead"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

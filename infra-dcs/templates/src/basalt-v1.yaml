@@ -1,5 +1,5 @@
 # The ClusterClass `basalt-v1` and the add-ons. Apply this file as it is, once in each namespace with clusters.
-# A release never changes these objects. It adds others, with another version in their name.
+# A release never changes what the file of an existing cluster renders. It can add optional variables, and add-ons.
 #
 # The patches of the class replace the specs of the first four objects.
 apiVersion: infrastructure.cluster.x-k8s.io/v1beta1

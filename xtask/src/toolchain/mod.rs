@@ -248,6 +248,17 @@ const ADD_ONS: Module = Module {
     ..IGNITION
 };
 
+/// The add-on that only the scenarios of the installer need.
+const METRICS_SERVER: Module = Module {
+    folder: "metrics-server",
+    versioned_by: "sigs.k8s.io/metrics-server",
+    binaries: &[(
+        "metrics-server",
+        "sigs.k8s.io/metrics-server/cmd/metrics-server",
+    )],
+    ..IGNITION
+};
+
 impl Module {
     fn source(&self) -> PathBuf {
         paths::workspace().join("e2e/toolchain").join(self.folder)
@@ -431,6 +442,7 @@ fn module(folder: &str) -> Result<&'static Module> {
             &FLUX,
             &ADD_ONS,
             &CERT_MANAGER,
+            &METRICS_SERVER,
             &exact::RUNC,
         ])
         .find(|module| module.folder == folder);

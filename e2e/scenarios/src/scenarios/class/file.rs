@@ -110,9 +110,18 @@ impl<'a> ClusterFile<'a> {
 
     /// Applies the file, and compares all machines that come and go with its plan.
     pub async fn change(&self) -> Result<Value> {
+        self.change_despite(None).await
+    }
+
+    /// Does the same with a plan that must have this text among its unknown effects.
+    pub async fn change_despite(&self, unknown: Option<&str>) -> Result<Value> {
         let plan = self.plan(1).await?;
+        let is_expected = match unknown {
+            Some(text) => plan["unknown"].to_string().contains(text),
+            None => plan["unknown"][0].is_null(),
+        };
         ensure!(
-            plan["blockers"][0].is_null() && plan["unknown"][0].is_null(),
+            plan["blockers"][0].is_null() && is_expected,
             "the plan has doubts: {plan}"
         );
         let before = self.machines().await?;

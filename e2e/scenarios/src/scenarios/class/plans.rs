@@ -1,31 +1,44 @@
 //! Makes the changes of `plans.yaml` against real core, and compares the results with their plans.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use environment::{Environment, cluster::Shape, example, manifests, steps};
+use environment::{
+    Environment, cluster::Shape, example, manifests, process, steps, versions, wait,
+};
 use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use xtask::progress::Progress;
+use xtask::{
+    command::git,
+    paths,
+    progress::Progress,
+    releases,
+    repository::{CLASS, CLASS_FILE},
+};
 
 use super::file::{self, ClusterFile};
-use crate::scenarios::identity;
+use crate::scenarios::{identity, manual};
 
 const CASES: &str = include_str!("plans.yaml");
+const RUNBOOK: &str = "Upgrade that cannot start";
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The file describes the fields.
 #[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 struct Case {
     variables: Map<String, Value>,
     workers: Map<String, Value>,
     cluster: Map<String, Value>,
     pools: Map<String, Value>,
     shows: Vec<String>,
+    server_side_first: bool,
+    warned: Option<String>,
     refused: Option<String>,
     blocked: Option<String>,
     why: Option<String>,
+    unknown: Option<String>,
 }
 
 pub async fn run(
@@ -47,43 +60,153 @@ pub async fn run(
     logins[0]["spec"]["limits"] = json!({"maxCPUs": 16, "total": {"vms": 3}});
     steps::apply_as_user(environment, &logins).await?;
 
-    let results = join_all(
-        files
-            .iter()
-            .enumerate()
-            .map(|(index, file)| follow(file, index)),
-    )
-    .await;
-    let errors: Vec<_> = results
-        .into_iter()
-        .filter_map(Result::err)
-        .map(|error| format!("{error:#}"))
-        .collect();
-    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    // The clusters begin with the class of the last release.
+    let namespace = &first.namespace;
+    apply_class(environment, first, &released_class()?).await?;
+    let mut applied = all(files.iter().enumerate().map(create_and_follow)).await?;
+    let before = derived_objects(&files[0]).await?;
+    apply_class(environment, first, CLASS).await?;
+    for file in &files {
+        file.apply(0).await?;
+    }
+    let after = derived_objects(&files[0]).await?;
+    ensure!(before == after, "the new class makes {after} of {before}");
+
+    let later = files.iter().zip(&mut applied).zip(files.len()..);
+    all(later.map(|((file, objects), document)| follow(file, objects, document))).await?;
+    fixed_variables(&files[0], applied[0][0].clone()).await?;
+    give_up_upgrade(&files[1], &applied[1]).await?;
     file::delete_all(environment, shapes, progress).await?;
-    identity::delete_identity(environment, &first.namespace).await
+    identity::delete_identity(environment, namespace).await
 }
 
-/// Creates a cluster, and makes the changes of one document.
-async fn follow(file: &ClusterFile<'_>, document: usize) -> Result<()> {
+/// Runs work at the same time, and reports all its failures.
+async fn all<T>(work: impl Iterator<Item = impl Future<Output = Result<T>>>) -> Result<Vec<T>> {
+    let mut values = Vec::new();
+    let mut errors = Vec::new();
+    for result in join_all(work).await {
+        match result {
+            Ok(value) => values.push(value),
+            Err(error) => errors.push(format!("{error:#}")),
+        }
+    }
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(values)
+}
+
+fn released_class() -> Result<String> {
+    let checkout = paths::workspace();
+    let release = releases::list(&checkout)?.pop().context("no release")?;
+    let file = format!("{}:infra-dcs/templates/{CLASS_FILE}", release.commit);
+    Ok(git(&checkout, &["show", &file])? + "\n")
+}
+
+/// Returns when core has read the class.
+async fn apply_class(environment: &Environment, shape: &Shape, text: &str) -> Result<()> {
+    steps::apply_as_user(environment, &example::in_namespace(text, shape)?).await?;
+    wait::until_ok(TIMEOUT, async || {
+        let mut get = environment.management.kubectl();
+        get.args(["get", "clusterclass", "basalt-v1", "--output=json"]);
+        let class = process::output(get.args(["--namespace", &shape.namespace]), None).await?;
+        let class: Value = class.parse()?;
+        let is_read = class["status"]["observedGeneration"] == class["metadata"]["generation"];
+        ensure!(is_read, "core has not read the class");
+        Ok(())
+    })
+    .await
+}
+
+/// Returns the names and generations of what core derives from the Clusters of the namespace.
+async fn derived_objects(file: &ClusterFile<'_>) -> Result<String> {
+    let kinds = "dcsclusters,dcsmachinetemplates,kubeadmcontrolplanes,kubeadmconfigtemplates,\
+                 machinedeployments,machinehealthchecks,machines";
+    let columns = "custom-columns=:metadata.name,:metadata.generation";
+    file.expect(&format!("get {kinds} --output {columns}"), 0)
+        .await
+}
+
+/// Creates a cluster, makes the changes of its first document, and returns its objects.
+async fn create_and_follow((index, file): (usize, &ClusterFile<'_>)) -> Result<Vec<Value>> {
     let mut objects = manifests::documents(&example::read("basic", file.shape)?)?;
     objects[0]["spec"]["clusterNetwork"]["pods"]["cidrBlocks"][0] =
-        json!(format!("10.20{document}.0.0/16"));
+        json!(format!("10.20{index}.0.0/16"));
     fs::write(&file.path, manifests::list(&objects))?;
     file.change().await?;
+    follow(file, &mut objects, index).await?;
+    Ok(objects)
+}
+
+/// Makes the changes of one document.
+async fn follow(file: &ClusterFile<'_>, objects: &mut Vec<Value>, document: usize) -> Result<()> {
     let documents = manifests::documents(&example::localize(CASES, file.shape))?;
     for case in documents[document].as_array().context("no cases")? {
         let text = case
             .to_string()
             .replace("NOW", &format!("{:.0}", jiff::Timestamp::now()));
         let case: Case = serde_json::from_str(&text)?;
-        case.run(file, &mut objects).await.context(text)?;
+        case.run(file, objects).await.context(text)?;
     }
-    Ok(())
+    Ok(fs::write(&file.path, manifests::list(objects))?)
+}
+
+/// Creates a copy of a Cluster with the variables that cannot be changed. It has no pools, and so
+/// gets no VM.
+async fn fixed_variables(file: &ClusterFile<'_>, mut cluster: Value) -> Result<()> {
+    cluster["metadata"]["name"] = json!("copy");
+    let variables = &mut cluster["spec"]["topology"]["variables"];
+    merge_item(variables, "kubeProxy", &json!({"value": false}))?;
+    let interface = json!({"value": {"interface": "eth1"}});
+    merge_item(variables, "controlPlaneEndpoint", &interface)?;
+    fs::write(file.environment.dir.join("copy.json"), cluster.to_string())?;
+    let warnings = file.expect("apply --filename copy.json", 0).await?;
+    for expected in [
+        "variables[kubeProxy].value: the add-on flannel",
+        "variables[controlPlaneEndpoint].value.host",
+    ] {
+        ensure!(warnings.contains(expected), "{warnings}");
+    }
+    let get = "get dcscluster/copy kubeadmcontrolplane/copy-control-plane --output \
+               jsonpath={..interface}{..skipPhases}";
+    let found = wait::until_ok(TIMEOUT, async || file.expect(get, 0).await).await?;
+    ensure!(found == r#"eth1["addon/kube-proxy"]"#, "{found}");
+    file.expect("delete cluster copy", 0).await.map(drop)
+}
+
+/// Starts an upgrade with a VM template that was never built, and follows the runbook.
+async fn give_up_upgrade(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()> {
+    let next = versions::next_minor()?;
+    let mut edited = applied.to_vec();
+    let topology = &mut edited[0]["spec"]["topology"];
+    topology["version"] = json!(next);
+    let missing = json!({"value": [{"kubernetes": next, "vmTemplate": "never-built"}]});
+    merge_item(&mut topology["variables"], "versions", &missing)?;
+    fs::write(&file.path, manifests::list(&edited))?;
+    let why = file.apply(1).await?;
+    ensure!(why.contains(RUNBOOK), "{why}");
+
+    fs::write(&file.path, manifests::list(applied))?;
+    let page = fs::read_to_string(paths::workspace().join("docs/runbooks.md"))?;
+    let (_, section) = page
+        .split_once(&format!("## {RUNBOOK}"))
+        .context("no runbook")?;
+    let (_, commands) = manual::blocks(section).next().context("no commands")?;
+    for command in commands.lines() {
+        let command = command.replace("NAME", &file.shape.name).replace('\'', "");
+        let output = file
+            .expect(command.trim_start_matches("kubectl "), 0)
+            .await?;
+        file.progress.line(output);
+    }
+    file.plan(0).await.map(drop)
 }
 
 impl Case {
     async fn run(&self, file: &ClusterFile<'_>, applied: &mut Vec<Value>) -> Result<()> {
+        if self.server_side_first {
+            fs::write(&file.path, manifests::list(applied))?;
+            file.expect("apply --server-side --force-conflicts --filename FILE", 0)
+                .await?;
+        }
         let edited = self.edit(applied.clone(), file.shape)?;
         fs::write(&file.path, manifests::list(&edited))?;
         if let Some(text) = &self.refused {
@@ -93,6 +216,14 @@ impl Case {
                 "the plan is {plan}"
             );
             file.expect("apply --filename FILE", 1).await?;
+        } else if let Some(text) = &self.warned {
+            let plan = file.plan(1).await?;
+            let doubts = json!([plan["warnings"], plan["blockers"]]);
+            ensure!(doubts.to_string().contains(text), "the plan is {plan}");
+            let output = file
+                .expect("apply --dry-run=server --filename FILE", 0)
+                .await?;
+            ensure!(output.contains(text), "kubectl prints {output}");
         } else if let Some(obstacle) = &self.blocked {
             let plan = file.plan(1).await?;
             ensure!(
@@ -106,7 +237,7 @@ impl Case {
                 file.apply(0).await?;
             }
         } else {
-            file.change().await?;
+            file.change_despite(self.unknown.as_deref()).await?;
             let kinds = "dcsclusters,dcsmachinetemplates,kubeadmcontrolplanes,kubeadmconfigs";
             let selector = format!("cluster.x-k8s.io/cluster-name={}", file.shape.name);
             let get =
@@ -157,10 +288,9 @@ mod tests {
 
     #[test]
     fn each_variable_is_changed_in_a_case() {
-        let class = fs::read_to_string(
-            xtask::paths::workspace().join("infra-dcs/templates/basalt-v1.yaml"),
-        )
-        .unwrap();
+        let class =
+            fs::read_to_string(paths::workspace().join("infra-dcs/templates/basalt-v1.yaml"))
+                .unwrap();
         let objects = manifests::documents(&class).unwrap();
         let class = objects
             .iter()
@@ -169,7 +299,7 @@ mod tests {
         let documents: Vec<Vec<Case>> = serde_saphyr::from_multiple(CASES).unwrap();
         for variable in class["spec"]["variables"].as_array().unwrap() {
             let name = variable["name"].as_str().unwrap();
-            let is_fixed = variable.to_string().contains("self == oldSelf");
+            let is_fixed = variable.to_string().contains("cannot be changed");
             // Beside another variable, its own effect on machines would not show.
             let is_tested = documents.iter().flatten().any(|case| {
                 case.variables.keys().eq([name])

@@ -1,9 +1,13 @@
-# Each document has the changes of one cluster, which begins as examples/basic.yaml with 1 + 1 machines.
+# Each of the first four documents has the changes of one cluster, which begins as examples/basic.yaml with 1 + 1 machines,
+# and has the class of the last release. The other four continue with the current class.
 #
 # variables, workers  merge patches for the variables and the groups, by name
 # cluster             merge patch for the Cluster
 # pools               entries of further pools
 # shows               texts that the specs of the providers' objects contain afterwards
+# serverSideFirst     whether the file is applied once with --server-side before the change
+# unknown             text in an effect that the plan does not predict
+# warned              text of a warning in the plan and of kubectl. The change is not applied.
 # refused             text with which the plan refuses the file; kubectl must refuse it too
 # blocked             the obstacle in the plan. The change is not applied, unless the case has:
 # why                 text with which `why --watch` ends. The change is then taken back.
@@ -71,6 +75,7 @@
 - {variables: {placement: {datastore: ds-san-1}}, refused: either datastore or}
 - {variables: {registry: {name: 127.0.0.1/v2/cache}}, refused: leave out /v2}
 - {variables: {registry: {name: 127.0.0.1, ca: LS0tLS1C}}, refused: "variables[registry].value.ca"}
+- {variables: {certSANs: [a]}, refused: apply basalt-v1.yaml of this release first}
 - {variables: {serviceAddresses: [127.0.0.100-119]}, refused: must be an IP address}
 - {variables: {kubeletArguments: {--v: "2"}}, refused: without the leading dashes}
 - {variables: {files: [{path: /etc/kubernetes/policies/audit.yaml, content: a}]}, refused: the class writes}
@@ -115,3 +120,31 @@
 - {variables: {identity: plans}, shows: ['"identityRef":{"name":"plans"}']}
 - {variables: {size: {cpus: 32}}, blocked: Identity}
 - {workers: {workers: {replicas: 3}}, blocked: Identity, why: QuotaExceeded}
+---
+- {variables: {certSANs: [api.example.com, 127.0.0.9]}, shows: ['"certSANs":["api.example.com","127.0.0.9"]']}
+- {variables: {placement: {etcdDatastore: ds-san-1}}, shows: ['"datastoreName":"ds-san-1","format":"xfs","path":"/var/lib/etcd"']}
+---
+- variables: {extraDisks: [{path: /var/log/pods, sizeGB: 9, datastore: ds-san-1, mountOptions: [noatime]}]}
+  shows: ['"datastoreName":"ds-san-1","format":"xfs","mountOptions":["noatime"],"path":"/var/log/pods"']
+- {variables: {placement: {isoDatastore: ds-san-1}}, shows: ['"cdRomDatastoreName":"ds-san-1"']}
+---
+- {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.6}]}, shows: [v1.14.6]}
+- variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.13.1}]}
+  warned: if CoreDNS v1.14.6 runs
+- {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.2}]}, shows: [v1.14.2]}
+- serverSideFirst: true
+  workers: {later: {class: workers, replicas: 1}}
+  pools: {later: [{ip: 10.0.1.32, mask: "24", gateway: 10.0.1.1}]}
+- {workers: {later: null}, unknown: with and without --server-side}
+- {variables: {credentialsSecret: nope}, blocked: Secret}
+- {variables: {registry: {name: 127.0.0.1, loginSecret: nope}}, blocked: Secret}
+- {variables: {serviceAddresses: [10.0.1.21]}, warned: "variables[serviceAddresses].value: 10.0.1.21 is taken by"}
+---
+- {variables: {kubeProxy: false}, refused: "kubeProxy: cannot be changed"}
+- {variables: {certSANs: ["https://a"]}, refused: without a scheme or port}
+- {variables: {serviceAddresses: [10.0.1.41-10.0.1.40]}, refused: "variables[serviceAddresses].value[0]"}
+- {variables: {extraDisks: [{path: /var/lib/kubelet, sizeGB: 1}]}, refused: mount point of another disk}
+- {variables: {kubeletArguments: {node-labels: node-role.kubernetes.io/web=}}, refused: a kubelet does not start}
+- {variables: {size: {cpus: 32}}, warned: "variables[size].value.cpus: 32 CPUs exceed limits.maxCPUs"}
+- {variables: {identity: nope}, warned: "variables[identity].value: "}
+- {variables: {preKubeadmCommands: [export NODE_IP]}, warned: replaces the word NODE_IP}

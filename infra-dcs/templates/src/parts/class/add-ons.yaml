@@ -172,3 +172,28 @@ metadata:
 data:
   network-policies.yaml: |
     # include network-policies.yaml
+---
+apiVersion: addons.cluster.x-k8s.io/v1beta2
+kind: ClusterResourceSet
+metadata:
+  name: metrics-server-v0.8.1
+  labels:
+    infrastructure.cluster.x-k8s.io/add-on: metrics-server
+spec:
+  strategy: Reconcile
+  clusterSelector:
+    matchLabels:
+      infrastructure.cluster.x-k8s.io/metrics-server: "true"
+      infrastructure.cluster.x-k8s.io/metrics-server-version: v0.8.1
+  resources:
+  - {kind: ConfigMap, name: metrics-server-v0.8.1}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: metrics-server-v0.8.1
+  labels:
+    clusterctl.cluster.x-k8s.io/move: "" # It has no owner while no cluster selects the add-on.
+data:
+  metrics-server.yaml: |
+    # include metrics-server.yaml

@@ -59,6 +59,9 @@
             {{- with $ipam.dnsServers }}
             dns: {{ join ";" . | toJson }}
             {{- end }}
+            {{- with .placement.isoDatastore }}
+            cdRomDatastoreName: {{ toJson . }}
+            {{- end }}
             dcsMachineCpuSpec: {quantity: {{ int .size.cpus }} }
             dcsMachineMemorySpec: {quantity: {{ int .size.memoryMB }} }
             {{- $storage := pick .placement "provisioning" }}
@@ -69,8 +72,17 @@
             dcsMachineDiskSpec:
             - {{ merge (dict "quantity" .disks.systemGB "systemVolume" true) $storage | toJson }}
             {{- range $directory := $directories }}{{ with get $.disks (print $directory "GB") }}
-            - {{ merge (dict "quantity" . "path" (print "/var/lib/" $directory) "format" "xfs") $storage | toJson }}
+            {{- $place := $storage }}
+            {{- if and (eq $directory "etcd") $.placement.etcdDatastore }}
+            {{- $place = set (pick $storage "provisioning") "datastoreName" $.placement.etcdDatastore }}
+            {{- end }}
+            - {{ merge (dict "quantity" . "path" (print "/var/lib/" $directory) "format" "xfs") $place | toJson }}
             {{- end }}{{ end }}
+            {{- range .extraDisks }}
+            {{- $place := $storage }}
+            {{- with .datastore }}{{ $place = set (pick $storage "provisioning") "datastoreName" . }}{{ end }}
+            - {{ merge (dict "quantity" .sizeGB "path" .path "format" "xfs") (pick . "mountOptions") $place | toJson }}
+            {{- end }}
 - name: workers
   definitions:
   - selector:
@@ -128,9 +140,13 @@
           {{- range .postKubeadmCommands }}
           - {{ toJson . }}
           {{- end }}
-          initConfiguration: &registration
+          initConfiguration:
+            {{- if and (hasKey . "kubeProxy") (not .kubeProxy) }}
+            skipPhases: [addon/kube-proxy]
+            {{- end }}
             # include class/registration.yaml
-          joinConfiguration: *registration
+          joinConfiguration:
+            # include class/registration.yaml
     - op: add
       path: /spec/template/spec/kubeadmConfigSpec/clusterConfiguration
       valueFrom:
@@ -171,6 +187,9 @@
           {{- end }}
           encryptionAlgorithm: ECDSA-P256
           apiServer:
+            {{- with .certSANs }}
+            certSANs: {{ toJson . }}
+            {{- end }}
             extraArgs: {{ template "arguments" list $server $apiServer $oidc $user.apiServer }}
             extraVolumes:
             - name: encryption-provider

@@ -15,13 +15,38 @@
           description: >-
             VRRP router ID that is unused in the subnet. With it, the control plane machines serve the address
             themselves. Without it, your load balancer does.
+        interface:
+          type: string
+          pattern: '^[-.\w]{1,15}$'
+          description: NIC on which they serve it, such as eth1. Without it, that is the NIC with the address of the node.
       x-kubernetes-validations:
       - rule: isIP(self.host) || self.host.matches('^([a-z0-9][-a-z0-9]*[.])*[a-z]([-a-z0-9]*[a-z0-9])?$')
         message: host must be an IP address or a DNS name in lower case, without a scheme or port
       - rule: "!has(self.vrid) || isIP(self.host) && !self.host.contains(':')"
         message: with vrid, host must be an IPv4 address
+      - rule: "!has(self.interface) || has(self.vrid)"
+        message: interface needs vrid
       - rule: self == oldSelf
         message: cannot be changed; create another cluster instead
+- name: certSANs
+  required: false
+  schema:
+    openAPIV3Schema:
+      type: array
+      description: Further DNS names and IP addresses in the certificate of the API server.
+      maxItems: 100
+      items:
+        type: string
+        maxLength: 253
+        x-kubernetes-validations:
+        - rule: isIP(self) || self.matches('^([*][.])?([a-z0-9]([-a-z0-9]*[a-z0-9])?[.])*[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+          message: must be an IP address or a DNS name in lower case, without a scheme or port
+- name: kubeProxy
+  required: false
+  schema:
+    openAPIV3Schema:
+      type: boolean
+      description: With false, kube-proxy is not installed, and your network plugin must replace it. It cannot be changed.
 - name: versions
   required: true
   schema:
@@ -62,6 +87,16 @@
         portGroup: {type: string, minLength: 1, maxLength: 256, description: Port group of the first NIC.}
         datastore: {type: string, minLength: 1, maxLength: 256, description: Datastore of all disks.}
         datastoreCluster: {type: string, minLength: 1, maxLength: 256, description: "Datastore cluster, in place of one datastore."}
+        etcdDatastore:
+          type: string
+          minLength: 1
+          maxLength: 256
+          description: Datastore of the disk for etcd, in place of the above. A change replaces only the control plane.
+        isoDatastore:
+          type: string
+          minLength: 1
+          maxLength: 256
+          description: Datastore to which bootstrap ISOs are uploaded, if it is not that of the system disk.
         provisioning:
           type: string
           enum: [Thin, Thick, LazyZeroed]
@@ -91,6 +126,25 @@
         containerdGB: {type: integer, minimum: 0, maximum: 262144, default: 100, description: Disk for /var/lib/containerd.}
         kubeletGB: {type: integer, minimum: 0, maximum: 262144, default: 100, description: Disk for /var/lib/kubelet.}
         etcdGB: {type: integer, minimum: 0, maximum: 262144, default: 10, description: Disk for /var/lib/etcd of the control plane.}
+- name: extraDisks
+  required: false
+  schema:
+    openAPIV3Schema:
+      type: array
+      description: Further disks with XFS that are deleted with their VM. Disks whose data must last belong in the pool.
+      maxItems: 16
+      items:
+        type: object
+        required: [path, sizeGB]
+        properties:
+          path: {type: string, maxLength: 512, pattern: '^/.*[^/]$', description: Mount point.}
+          sizeGB: {type: integer, minimum: 1, maximum: 262144, description: Size of the disk.}
+          datastore: {type: string, minLength: 1, maxLength: 256, description: "Datastore, in place of that in `placement`."}
+          mountOptions:
+            type: array
+            description: Options of the mount, such as noatime.
+            maxItems: 32
+            items: {type: string, maxLength: 256, pattern: '^[-.:=/\w]+$'}
 - name: pool
   required: false
   schema:
