@@ -12,10 +12,13 @@ use super::{
     planted,
     workstation::{SHARE, Workstation, ensure_no_processes},
 };
-use crate::scenarios::{manual, private_registry};
+use crate::scenarios::{
+    manual,
+    private_registry::{self, Login},
+};
 
 pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
-    let workstation = Workstation::new(environment, 251, progress).await?;
+    let workstation = Workstation::new(environment, 251, Login::Token, progress).await?;
     let blocks: Vec<_> = manual::blocks(&workstation.page)
         .map(|(_, commands)| commands)
         .collect();

@@ -13,6 +13,7 @@ use super::{
     terminal::Terminal,
     workstation::{USER, Workstation, ensure_no_processes},
 };
+use crate::scenarios::private_registry::Login;
 
 const INIT: &str = "basalt-bundle/basalt-install init prod --control-plane 1 --workers 1";
 /// Lines of clusterctl when the target lacks objects, and when the source does.
@@ -20,7 +21,7 @@ const HALF_COPIED: &str = "Creating Machine=";
 const HALF_DELETED: &str = "Deleting Machine=";
 
 pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
-    let workstation = &Workstation::new(environment, 252, progress).await?;
+    let workstation = &Workstation::new(environment, 252, Login::Token, progress).await?;
     workstation
         .run("tar --extract --file basalt-bundle.tar.gz")
         .await?;

@@ -15,7 +15,7 @@ use super::{
     },
     workstation::{Workstation, ensure_no_processes},
 };
-use crate::scenarios::{manual, outages::in_portal, seeds};
+use crate::scenarios::{manual, outages::in_portal, private_registry::Login, seeds};
 
 const SUBNET: u8 = 253;
 
@@ -43,7 +43,7 @@ const CASES: [Case; 8] = [
 ];
 
 pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
-    let workstation = &Workstation::new(environment, SUBNET, progress).await?;
+    let workstation = &Workstation::new(environment, SUBNET, Login::Token, progress).await?;
     workstation
         .run("tar --extract --file basalt-bundle.tar.gz; basalt-bundle/basalt-install init prod")
         .await?;

@@ -61,6 +61,7 @@ impl<'a> Workstation<'a> {
     pub async fn new(
         environment: &'a Environment,
         subnet: u8,
+        login: Login,
         progress: &'a Progress,
     ) -> Result<Self> {
         let network = environment.network;
@@ -75,7 +76,7 @@ impl<'a> Workstation<'a> {
         chown(&share, Some(65532), Some(USER))?;
         fs::set_permissions(&share, Permissions::from_mode(0o775))?;
         fs::write(dir.join("login.sh"), include_str!("login.sh"))?;
-        let registry = Registry::start(network, Login::Token, &dir, progress).await?;
+        let registry = Registry::start(network, login, &dir, progress).await?;
         fs::write(home.join("registry-ca.crt"), &registry.authorities)?;
 
         let router = network.site_address();

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Result, ensure};
 use environment::{Environment, mirror::Mirror, wait};
 use serde_json::json;
-use xtask::{progress::Progress, releases};
+use xtask::{paths, progress::Progress, releases};
 
 use super::{
     bundle::Kubernetes,
@@ -20,10 +20,11 @@ use super::{
     },
     workstation::{ARCHIVE, Workstation, ensure_no_processes},
 };
-use crate::scenarios::{minio, outages::in_portal, seeds};
+use crate::scenarios::{minio, outages::in_portal, private_registry::Login, seeds};
 
 #[derive(Debug)]
 enum Case {
+    Metrics,
     HangingShare,
     Bucket,
     Rotation,
@@ -31,7 +32,8 @@ enum Case {
     LostBesideStoppedCluster,
 }
 
-const CASES: [Case; 5] = [
+const CASES: [Case; 6] = [
+    Case::Metrics,
     Case::HangingShare,
     Case::Bucket,
     Case::Rotation,
@@ -43,12 +45,14 @@ pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
     let share = HangingShare::mount(environment)?;
     let _minio = minio::start(environment)?;
     let s3 = Mirror::in_front_of(environment.network, minio::address(environment)).await?;
-    let workstation = &Workstation::new(environment, 254, progress).await?;
+    // The first installer cannot create repositories with tokens.
+    let workstation = &Workstation::new(environment, 254, Login::Password, progress).await?;
     install_with_first_installer(workstation).await?;
     gets_backups_and_protection(workstation).await?;
     for case in seeds::cases(&CASES)? {
         let stage = progress.stage(format!("BASALT_CASE={case:?}"));
         match case {
+            Case::Metrics => add_metrics_server(workstation).await,
             Case::HangingShare => hanging_share(workstation, &share).await,
             Case::Bucket => bucket(workstation, &s3).await,
             Case::Rotation => rotation(workstation).await,
@@ -86,6 +90,49 @@ async fn gets_backups_and_protection(workstation: &Workstation<'_>) -> Result<()
     workstation
         .is_refused(delete, &["kubectl label clusters prod"])
         .await
+}
+
+/// The first installer has applied a class without this add-on.
+async fn add_metrics_server(workstation: &Workstation<'_>) -> Result<()> {
+    let page = fs::read_to_string(paths::workspace().join("docs/add-ons.md"))?;
+    let labels: String = page
+        .lines()
+        .filter_map(|line| line.strip_prefix('+'))
+        .filter(|line| line.contains("metrics-server"))
+        .map(|line| format!("{line}\n"))
+        .collect();
+    let path = workstation.home.join("prod/cluster.yaml");
+    let first = "    infrastructure.cluster.x-k8s.io/network-plugin:";
+    let edited = fs::read_to_string(&path)?.replacen(first, &(labels + first), 1);
+    fs::write(path, edited)?;
+    let commands = "kubectl basalt plan --filename prod/cluster.yaml || [ $? = 1 ]
+        kubectl apply --filename prod/cluster.yaml
+        kubectl basalt why prod --watch
+        kubectl create namespace web
+        kubectl -n web create deployment web --image nginxinc/nginx-unprivileged:stable --replicas 0
+        kubectl -n web set resources deployment web --requests memory=1Mi
+        kubectl -n web autoscale deployment web --memory 1% --max 2";
+    shell(workstation, commands).await?;
+    metrics_work(workstation).await
+}
+
+/// Each pod uses more memory than the autoscaler wants, so it adds one.
+async fn metrics_work(workstation: &Workstation<'_>) -> Result<()> {
+    let in_web = async |command: &str| {
+        workstation
+            .kubectl(&format!("--namespace=web {command}"))
+            .await
+    };
+    in_web("scale deployment web --replicas=1").await?;
+    wait::until_ok(TIMEOUT, async || {
+        let nodes = workstation.kubectl("top nodes --no-headers").await?;
+        ensure!(!nodes.contains("unknown"), "{nodes}");
+        let replicas = in_web("get deployment web --output=jsonpath={.spec.replicas}").await?;
+        ensure!(replicas == "2", "the autoscaler has not acted");
+        Ok(())
+    })
+    .await?;
+    in_web("scale deployment web --replicas=0").await.map(drop)
 }
 
 async fn hanging_share(workstation: &Workstation<'_>, share: &HangingShare) -> Result<()> {
@@ -151,6 +198,10 @@ async fn rotation(workstation: &Workstation<'_>) -> Result<()> {
     }
     let with_old = ". prod/env; kubectl --kubeconfig old.kubeconfig get nodes";
     workstation.is_refused(with_old, &["certificate"]).await?;
+    let add_on = "get apiservice v1beta1.metrics.k8s.io";
+    if workstation.kubectl(add_on).await.is_ok() {
+        metrics_work(workstation).await?;
+    }
     shell(workstation, "kubectl basalt backup prod")
         .await
         .map(drop)

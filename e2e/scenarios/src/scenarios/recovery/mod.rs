@@ -7,7 +7,7 @@ pub mod import;
 mod obstacles;
 mod rehearsal;
 
-use std::{collections::BTreeSet, fs, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use environment::{
