@@ -16,6 +16,7 @@ use kubectl_basalt::{
     text,
     watch::{History, Sample, Verdict},
 };
+use operations::rotation::reason;
 
 use crate::{
     configuration::shell_word, installation::Installation, kubernetes::Kubernetes, screen::Screen,
@@ -35,7 +36,7 @@ const SHOW_FAILURE_EVERY: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// The cluster is available, and nothing follows.
+    /// The cluster is available, and nothing follows by itself.
     Done,
     Deleted,
 }
@@ -70,7 +71,8 @@ pub async fn until(management: &Kubernetes<'_>, goal: Goal) -> Result<()> {
             is_explained = false;
             continue;
         };
-        if goal == Goal::Done && sample.is_done() && is_true(found, "Available") {
+        let is_settled = sample.is_done() || waits_for_next_stage(&report);
+        if goal == Goal::Done && is_settled && is_true(found, "Available") {
             return Ok(());
         }
         let is_blocked =
@@ -95,6 +97,14 @@ pub async fn until(management: &Kubernetes<'_>, goal: Goal) -> Result<()> {
             limit.as_secs() / 60
         );
     }
+}
+
+/// Between two stages, a rotation waits for its user, who needs `up` for a new login.
+fn waits_for_next_stage(report: &Report) -> bool {
+    report.clusters.iter().all(|cluster| {
+        let blockers = &cluster.explanation.blockers;
+        matches!(&blockers[..], [only] if only.reason == reason::TARGET_REACHED)
+    })
 }
 
 /// Repeats work that is safe to repeat, while API servers or webhooks start.
