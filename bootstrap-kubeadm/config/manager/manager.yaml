@@ -58,10 +58,12 @@ spec:
           containerPort: 8443
           protocol: TCP
         livenessProbe:
+          timeoutSeconds: 5
           httpGet:
             path: /healthz
             port: healthz
         readinessProbe:
+          timeoutSeconds: 5
           httpGet:
             path: /readyz
             port: healthz

@@ -63,10 +63,12 @@ spec:
           containerPort: 8443
           protocol: TCP
         livenessProbe:
+          timeoutSeconds: 5
           httpGet:
             path: /healthz
             port: healthz
         readinessProbe:
+          timeoutSeconds: 5
           httpGet:
             path: /readyz
             port: healthz
@@ -98,9 +100,11 @@ spec:
             name: capdcs-settings
             optional: true
         livenessProbe:
+          timeoutSeconds: 5
           exec:
             command: [/basalt-dcs-adapter, probe, --socket=/run/basalt/machine.sock]
         readinessProbe:
+          timeoutSeconds: 5
           exec:
             command: [/basalt-dcs-adapter, probe, --socket=/run/basalt/machine.sock]
         securityContext:
