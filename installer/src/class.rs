@@ -20,9 +20,10 @@ pub async fn upgrade(own: &Kubernetes<'_>) -> Result<()> {
     for stored in classes {
         let namespace = stored.namespace().unwrap_or_default();
         match class::origin(&stored)? {
-            Origin::Current => {}
+            Origin::Current => add_missing_objects(own, &namespace).await?,
             Origin::Other => screen.detail(&format!(
-                "warning: the class in namespace {namespace} was edited, and is not upgraded"
+                "warning: the class in namespace {namespace} was edited or is newer than this \
+                 installer, and stays as it is"
             )),
             Origin::Earlier => {
                 add_missing_objects(own, &namespace).await?;
