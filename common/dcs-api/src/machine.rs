@@ -469,3 +469,26 @@ pub struct NetworkConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port_group_urn: Option<String>,
 }
+
+impl NetworkConfig {
+    /// Returns what a guest configures. Other implementations of this API record empty texts for
+    /// missing values.
+    pub fn settings(&self) -> Vec<&str> {
+        let additional = self
+            .addition_nic
+            .iter()
+            .flat_map(|nic| [&nic.ip, &nic.mask, &nic.gateway, &nic.ipv6]);
+        let primary = [
+            &self.mask,
+            &self.gateway,
+            &self.dns,
+            &self.ipv6,
+            &self.ipv6_gateway,
+        ];
+        primary
+            .into_iter()
+            .chain(additional)
+            .map(|value| value.as_deref().unwrap_or_default())
+            .collect()
+    }
+}

@@ -175,6 +175,11 @@ impl Group {
         listed.find(|listed| listed.kubernetes == self.version)
     }
 
+    /// Returns the tag of CoreDNS for its version, if the file has one.
+    pub fn core_dns(&self) -> Option<&str> {
+        self.release()?.core_dns.as_deref()
+    }
+
     /// Returns the VM template of its version.
     pub fn vm_template(&self) -> Option<&str> {
         Some(&self.release()?.vm_template)
@@ -288,6 +293,14 @@ impl Group {
             .max_unavailable
             .as_ref();
         self.has_surge() && unavailable.is_none_or(|unavailable| share(unavailable, machines) == 0)
+    }
+
+    /// Returns whether `maxSurge` is 0, and `maxUnavailable` is left to its default of 0.
+    pub fn lacks_max_unavailable(&self) -> bool {
+        let limits = &self.spec.rollout.strategy.rolling_update;
+        !self.waits_for_deletions()
+            && limits.max_surge == Some(IntOrString::Int(0))
+            && limits.max_unavailable.is_none()
     }
 
     /// Returns whether machines are replaced only when the user deletes them.

@@ -97,5 +97,6 @@ pub fn in_terms_of_variables(text: &str) -> String {
         .as_deref()
         .unwrap_or(text)
         .replace("controlPlaneLoadBalancer", "controlPlaneEndpoint")
+        .replace("correct identityRef", "correct the variable")
         .replace(" of the DCSCluster", "")
 }

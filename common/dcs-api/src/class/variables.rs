@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use kubeadm::api::spec::Format;
 use serde::Deserialize;
 
 use crate::cluster::ComputeClusterReference;
@@ -13,6 +14,8 @@ use crate::cluster::ComputeClusterReference;
 #[serde(rename_all = "camelCase")]
 pub struct Variables {
     pub control_plane_endpoint: Endpoint,
+    #[serde(default, rename = "controlPlaneHA")]
+    pub control_plane_ha: bool,
     pub control_plane_max_surge: usize,
     pub credentials_secret: String,
     pub identity: Option<String>,
@@ -37,6 +40,21 @@ pub struct Variables {
     pub post_kubeadm_commands: Vec<String>,
     #[serde(default)]
     pub kubelet_arguments: BTreeMap<String, String>,
+    #[serde(default)]
+    pub taints: Vec<Taint>,
+    pub boot: Option<Boot>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Boot {
+    pub format: Format,
+}
+
+/// The fields that identify a taint.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub struct Taint {
+    pub key: String,
+    pub effect: String,
 }
 
 #[derive(Debug, Deserialize)]

@@ -164,39 +164,44 @@ pub fn pool_addresses<'a>(
     of_namespace.filter_map(error).collect()
 }
 
-/// Warns if other pools have entries with the same IP addresses.
-pub fn shared_addresses<'a>(
+/// Warns if other pools have entries with the same IP addresses, or the same names of VMs.
+pub fn other_pools<'a>(
     new: &DCSIpHostnamePool,
     pools: impl IntoIterator<Item = &'a DCSIpHostnamePool>,
 ) -> Vec<String> {
-    let own: BTreeSet<&str> = new
-        .spec
-        .pool
-        .iter()
+    let entries = || new.spec.pool.iter();
+    let addresses: BTreeSet<_> = entries()
         .map(PoolEntry::ip)
         .filter(|ip| !ip.is_empty())
         .collect();
-    let is_other = |pool: &&DCSIpHostnamePool| {
-        pool.namespace() == new.namespace() && pool.name_any() != new.name_any()
-    };
-    let warning = |pool: &DCSIpHostnamePool| {
-        let shared = pool
+    let names: BTreeSet<_> = entries()
+        .filter_map(|entry| entry.machine_name.as_ref())
+        .collect();
+    let mut warnings = Vec::new();
+    for pool in pools {
+        let other = pool.name_any();
+        if pool.namespace() != new.namespace() || other == new.name_any() {
+            continue;
+        }
+        let mut its_addresses = pool.spec.pool.iter().map(PoolEntry::ip);
+        let mut its_names = pool
             .spec
             .pool
             .iter()
-            .map(PoolEntry::ip)
-            .find(|ip| own.contains(ip))?;
-        Some(format!(
-            "spec.pool: {shared} is also an entry of DCSIpHostnamePool {}; if both pools use the \
-             same network, the second machine with this address waits",
-            pool.name_any()
-        ))
-    };
-    pools
-        .into_iter()
-        .filter(is_other)
-        .filter_map(warning)
-        .collect()
+            .filter_map(|entry| entry.machine_name.as_ref());
+        if let Some(shared) = its_addresses.find(|ip| addresses.contains(ip)) {
+            warnings.push(format!(
+                "spec.pool: {shared} is also an entry of DCSIpHostnamePool {other}; if both pools \
+                 use the same network, the second machine with this address waits"
+            ));
+        } else if let Some(shared) = its_names.find(|name| names.contains(name)) {
+            warnings.push(format!(
+                "spec.pool: {shared} is also a machineName of DCSIpHostnamePool {other}; give \
+                 each VM its own name"
+            ));
+        }
+    }
+    warnings
 }
 
 #[cfg(test)]
@@ -324,12 +329,12 @@ mod tests {
             pool("ns", "10.0.0.7", false),
             pool("other", "10.0.0.7", false),
         ];
-        let warnings = shared_addresses(&pool("ns", "10.0.0.7", false), &pools);
+        let warnings = other_pools(&pool("ns", "10.0.0.7", false), &pools);
         assert!(
             warnings.len() == 1 && warnings[0].contains("DCSIpHostnamePool q"),
             "{warnings:?}"
         );
-        assert!(shared_addresses(&pool("ns", "10.0.0.8", false), &pools).is_empty());
+        assert!(other_pools(&pool("ns", "10.0.0.8", false), &pools).is_empty());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use dcs_api::{
     limits::LimitCheck,
     validation::{
         ValidationResult,
-        class::{added, variables},
+        class::{added, hidden_disk, variables},
     },
 };
 use manager::{
@@ -48,6 +48,10 @@ pub(super) fn admit(
             *text = in_terms_of_variables(text);
         }
         found.extend(exceeded_limits(caches, &infra, definition));
+        found.extend(definition.groups.iter().filter_map(|group| {
+            let key = ObjectKey::of(&definition.cluster).with_name(group.pool()?);
+            hidden_disk(group, &*caches.pools.get(&key)?)
+        }));
         found
     };
     let known = old.as_ref().map(conflicts).unwrap_or_default();

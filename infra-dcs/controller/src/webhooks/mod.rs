@@ -249,7 +249,7 @@ fn admit_pool(caches: &Caches, request: &Request) -> ValidationResult {
         result = both(result, pool_update::validate(old.as_ref(), &new));
         result = with_errors(result, service_addresses::pool(caches, old.as_ref(), &new));
         if let Ok(warnings) = &mut result {
-            warnings.extend(related_objects::shared_addresses(
+            warnings.extend(related_objects::other_pools(
                 &new,
                 others.iter().map(AsRef::as_ref),
             ));

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     addressing,
-    api::{self, MachineReason, condition_types, machine::NetworkConfig, pool::PoolEntry},
+    api::{self, MachineReason, condition_types, pool::PoolEntry},
     controllers::machine::addresses::Conflict,
     records::ip_claims::{self, EntryChoice},
 };
@@ -286,7 +286,7 @@ pub(super) fn find_difference(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Con
             MachineReason::EntryRemoved,
             format!("the VM has the address {ip}, which was removed from {pool}"),
         ),
-        CurrentEntry::Present(entry) if settings(&entry.network()) != settings(recorded) => (
+        CurrentEntry::Present(entry) if entry.network().settings() != recorded.settings() => (
             MachineReason::EntryChanged,
             format!("entry {ip} of {pool} was changed after the VM was created"),
         ),
@@ -297,25 +297,4 @@ pub(super) fn find_difference(facts: &Facts<'_>, vm: &v1::Machine) -> Option<Con
         reason,
         format!("{message}; undo the change, or delete the Machine to replace it"),
     ))
-}
-
-/// Returns what a guest configures. Other implementations of this API record empty texts for
-/// missing values.
-fn settings(network: &NetworkConfig) -> Vec<&str> {
-    let additional = network
-        .addition_nic
-        .iter()
-        .flat_map(|nic| [&nic.ip, &nic.mask, &nic.gateway, &nic.ipv6]);
-    let primary = [
-        &network.mask,
-        &network.gateway,
-        &network.dns,
-        &network.ipv6,
-        &network.ipv6_gateway,
-    ];
-    primary
-        .into_iter()
-        .chain(additional)
-        .map(|value| value.as_deref().unwrap_or_default())
-        .collect()
 }

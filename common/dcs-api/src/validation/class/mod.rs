@@ -3,7 +3,9 @@
 //! Only a value that can never work is refused. The schemas of the class and its admission policy
 //! have the rules that need no code.
 
-use std::collections::BTreeSet;
+mod node;
+
+use std::{collections::BTreeSet, path::Path};
 
 use cluster_api::FieldError;
 use kube::ResourceExt;
@@ -11,29 +13,10 @@ use kubeadm::api::validation::dns_version;
 
 use super::{Errors, Findings, ValidationResult, cluster, machine, pool_reference};
 use crate::{
-    NETWORK_PLUGIN, PLACEHOLDERS,
+    DCSIpHostnamePool, NETWORK_PLUGIN,
     class::{Definition, Group, in_terms_of_variables},
     machine::PoolReference,
 };
-
-/// Files that the provider writes after those of the user.
-const FILES_OF_PROVIDER: [&str; 2] = ["/etc/hostname", "/etc/resolv.conf"];
-/// The parts of `/usr` that the node image lets users write.
-const WRITABLE_IN_USR: [&str; 2] = ["/usr/local/", "/usr/libexec/kubernetes/"];
-/// The labels of Kubernetes that a kubelet may give its Node, beside those of [`KUBELET_DOMAINS`].
-const KUBELET_LABELS: [&str; 10] = [
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "beta.kubernetes.io/os",
-    "failure-domain.beta.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "kubernetes.io/arch",
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "topology.kubernetes.io/region",
-    "topology.kubernetes.io/zone",
-];
-const KUBELET_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 
 /// Validates a Cluster. What the stored one has too is not reported again.
 pub fn variables(old: Option<&Definition>, new: &Definition) -> ValidationResult {
@@ -42,6 +25,31 @@ pub fn variables(old: Option<&Definition>, new: &Definition) -> ValidationResult
     let mut warnings = added(found.warnings, &known.warnings);
     warnings.extend(old.and_then(|old| lowered_dns(old, new)));
     Errors(added(found.errors.0, &known.errors.0)).into_result(warnings)
+}
+
+/// Describes a disk of a group that has the mount point of a persistent disk in its pool. The
+/// guest would mount both, so data could go to the one that is deleted with the VM.
+pub fn hidden_disk(group: &Group, pool: &DCSIpHostnamePool) -> Option<String> {
+    let entries = pool.spec.pool.iter();
+    let path = entries
+        .flat_map(|entry| &entry.persistent_disk)
+        .filter_map(|disk| disk.path.as_deref().map(Path::new))
+        .find(|path| group.data_disks().any(|(own, _)| Path::new(own) == *path))?;
+    let mut extra = group.variables.extra_disks.iter();
+    let (field, cure) = match extra.position(|disk| Path::new(&disk.path) == path) {
+        Some(index) => (
+            group.field("extraDisks", &format!("[{index}]")),
+            "remove it",
+        ),
+        None => (group.field("disks", ""), "set its size to 0"),
+    };
+    Some(format!(
+        "{field}: the disk for {} can hide the persistent disk of pool {} there; {cure} for the \
+         group {}",
+        path.display(),
+        pool.name_any(),
+        group.spec.name
+    ))
 }
 
 /// Returns each finding that is not known, once. Groups share most variables.
@@ -73,9 +81,8 @@ fn alone(definition: &Definition) -> Findings {
     for group in &definition.groups {
         placement(group, &mut found);
         disks(group, &mut found);
-        files(group, &mut found);
-        placeholders(group, &mut found);
-        node_labels(group, &mut found.errors);
+        rollout(group, &mut found);
+        node::validate(group, &mut found);
         core_dns(group, definition.control_plane(), &mut found);
     }
     found
@@ -141,93 +148,30 @@ fn disks(group: &Group, found: &mut Findings) {
     found.warnings.extend(missing);
 }
 
-fn files(group: &Group, found: &mut Findings) {
-    let registry = group.variables.registry.as_ref();
-    let of_registry = registry.map(|registry| {
-        let name = registry.name.rsplit("://").next().unwrap_or_default();
-        let host = name.split('/').next().unwrap_or_default();
-        format!("/etc/containerd/certs.d/{host}/hosts.toml")
-    });
-    for (index, file) in group.variables.files.iter().enumerate() {
-        let field = group.field("files", &format!("[{index}].path"));
-        let path = &file.path;
-        let is_writable = WRITABLE_IN_USR.iter().any(|part| path.starts_with(part));
-        if of_registry.as_ref() == Some(path) {
-            let message = format!("the class writes {path} for the variable registry");
-            found.errors.add(field, message);
-        } else if FILES_OF_PROVIDER.contains(&path.as_str()) {
-            let message = format!("the provider writes {path} from the entry of the pool");
-            found.warn(&field, &message);
-        } else if path.starts_with("/usr/") && !is_writable {
-            let message = format!(
-                "Basalt's node image cannot write {path}, so no node would start; use /usr/local"
-            );
-            found.warn(&field, &message);
-        }
+/// Core accepts this in a Cluster, but not in the `MachineDeployment` that it derives.
+fn rollout(group: &Group, found: &mut Findings) {
+    if group.lacks_max_unavailable() {
+        found.warn(
+            &format!("{}.rollout.strategy.rollingUpdate", group.path()),
+            "with maxSurge 0, also set maxUnavailable to 1, or no edit reaches the workers",
+        );
     }
-}
-
-/// The texts are not quoted, because they can have passwords.
-fn placeholders(group: &Group, found: &mut Findings) {
-    let variables = &group.variables;
-    let files = variables.files.iter();
-    let contents = files.map(|file| file.content.as_deref().unwrap_or_default());
-    let before = variables.pre_kubeadm_commands.iter().map(String::as_str);
-    let after = variables.post_kubeadm_commands.iter().map(String::as_str);
-    for (variable, texts) in [
-        ("files", contents.collect::<Vec<_>>()),
-        ("preKubeadmCommands", before.collect()),
-        ("postKubeadmCommands", after.collect()),
-    ] {
-        for (index, text) in texts.into_iter().enumerate() {
-            let is_used = |name: &&str| ignition::contains_token(text, name);
-            for name in PLACEHOLDERS.into_iter().filter(is_used) {
-                let message = format!(
-                    "the provider replaces the word {name} by its value for each machine, in \
-                     files and in the commands of Ignition; rename it if you mean something else"
-                );
-                found.warn(&group.field(variable, &format!("[{index}]")), &message);
-            }
-        }
-    }
-}
-
-fn node_labels(group: &Group, errors: &mut Errors) {
-    let labels = group.variables.kubelet_arguments.get("node-labels");
-    for label in labels.into_iter().flat_map(|labels| labels.split(',')) {
-        let key = label.split('=').next().unwrap_or_default().trim();
-        let (domain, _) = key.split_once('/').unwrap_or_default();
-        let is_in = |parent: &&str| domain == *parent || domain.ends_with(&format!(".{parent}"));
-        if ["kubernetes.io", "k8s.io"].iter().any(is_in)
-            && !KUBELET_DOMAINS.iter().any(is_in)
-            && !KUBELET_LABELS.contains(&key)
-        {
-            errors.add(
-                group.field("kubeletArguments", ".node-labels"),
-                format!("a kubelet does not start with {key}; use metadata.labels of the group"),
-            );
-        }
-    }
-}
-
-fn dns_tag(group: &Group) -> Option<&str> {
-    group.release()?.core_dns.as_deref()
 }
 
 fn core_dns(group: &Group, control_plane: &Group, found: &mut Findings) {
-    let Some(tag) = dns_tag(group) else { return };
+    let Some(tag) = group.core_dns() else { return };
     let field = group.field("versions", "");
     if group.is_control_plane() && dns_version(tag).is_none() {
         let message = format!("coreDNS {tag:?} must begin with a version, such as v1.12.4");
         found.errors.add(field, message);
-    } else if group.overrides("versions") && dns_tag(control_plane) != Some(tag) {
+    } else if group.overrides("versions") && control_plane.core_dns() != Some(tag) {
         found.warn(&field, "coreDNS has no effect in a group of workers");
     }
 }
 
 fn lowered_dns(old: &Definition, new: &Definition) -> Option<String> {
-    let before = dns_tag(old.control_plane())?;
-    let after = dns_tag(new.control_plane())?;
+    let before = old.control_plane().core_dns()?;
+    let after = new.control_plane().core_dns()?;
     (dns_version(after)? < dns_version(before)?).then(|| {
         format!(
             "{}: if CoreDNS {before} runs, it is not downgraded to {after}",
@@ -327,6 +271,25 @@ mod tests {
         "warn [files].value[1].path"
     )]
     #[case::overwritten(json!({"files": [{"path": "/etc/hostname"}]}), "warn [files].value[0].path")]
+    #[case::of_kubeadm(json!({"files": [{"path": "/etc/kubeadm.yml"}]}), "warn [files].value[0].path")]
+    #[case::unclean(json!({"files": [{"path": "/etc//a"}]}), "warn [files].value[0].path")]
+    #[case::jinja(
+        json!({"boot": {"format": "cloud-config"}, "preKubeadmCommands": ["${#a}", "{{ .a }}"]}),
+        "warn [preKubeadmCommands].value[1]"
+    )]
+    #[case::no_jinja(json!({"preKubeadmCommands": ["{{ .a }}"]}), "")]
+    #[case::taint_twice(
+        json!({"taints": [{"key": "a", "effect": "b"}, {"key": "a", "value": "c", "effect": "b"}]}),
+        "refuse [taints].value[1]"
+    )]
+    #[case::no_pair(
+        json!({"kubeletArguments": {"node-labels": "a=, b=c,,rack"}}),
+        "warn [kubeletArguments].value.node-labels"
+    )]
+    #[case::no_label(
+        json!({"kubeletArguments": {"node-labels": "rack=a b"}}),
+        "warn [kubeletArguments].value.node-labels"
+    )]
     #[case::placeholder(
         json!({"preKubeadmCommands": ["NODE_IP=1; echo $NODE_IP", "export NODE_IP"]}),
         "warn [preKubeadmCommands].value[1]"
