@@ -1,6 +1,6 @@
 //! Asks the API server what it would store for an object of a file.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use kube::{
     Api, Client, ResourceExt,
     api::{Patch, PatchParams},
@@ -69,6 +69,10 @@ pub async fn apply(client: &Client, namespace: &str, document: &Document) -> Res
         let request = Request::new(api.resource_url()).patch(&name, &parameters, &patch)?;
         match send(client, request.map(Body::from)).await? {
             Ok(stored) => results.push(stored),
+            Err(status) if refusal::is_outage(&status) => {
+                let causes = refusal::describe(kind(&document.object), &status);
+                bail!("the dry run has failed; try again: {}", causes.join("; "));
+            }
             // The user may never use the tool of the second request again.
             Err(_) if !results.is_empty() => {}
             Err(status) => {

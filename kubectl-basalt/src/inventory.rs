@@ -1,6 +1,6 @@
 //! The names that a cluster can use at a site.
 
-use dcs_api::{DCSClusterIdentity, identity::Limits};
+use dcs_api::{DCSClusterIdentity, class::Group, identity::Limits};
 pub use formats::Inventory;
 
 /// What could be read about the site of a cluster.
@@ -14,6 +14,14 @@ pub struct SiteFacts {
     pub unreadable: Vec<String>,
 }
 
+impl SiteFacts {
+    /// Returns the size of the system disk in the VM template of a group, if it is known.
+    pub fn system_disk_gb(&self, group: &Group) -> Option<i64> {
+        let sizes = self.inventory.system_disks_gb.as_ref()?;
+        sizes.get(group.vm_template()?).copied()
+    }
+}
+
 /// Returns the names that limits allow. An empty list limits nothing, unless the other kind of
 /// storage is limited.
 pub fn allowed(limits: &Limits) -> Inventory {
@@ -23,6 +31,7 @@ pub fn allowed(limits: &Limits) -> Inventory {
     let no_storage = (datastores.is_some() || datastore_clusters.is_some()).then(Vec::new);
     Inventory {
         vm_templates: limit(&limits.vm_templates),
+        system_disks_gb: None,
         compute_clusters: limit(&limits.compute_clusters),
         drs_compute_clusters: None,
         folders: limit(&limits.folders),

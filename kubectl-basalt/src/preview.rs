@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use anyhow::{Context, Result, bail, ensure};
+use cluster_api::labels::MOVE;
 use dcs_api::class::Group;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
@@ -97,12 +98,10 @@ async fn plan(target: &Target, documents: &[Document], options: &arguments::Plan
         facts
             .stored
             .extend(dry_run::class_of(client, &change.after).await?);
-        if let Some(login) = change.login()
-            && let Entry::Vacant(entry) = facts.sites.entry(login)
-        {
-            let site = site_facts::read(target, entry.key(), saved.clone()).await;
-            entry.insert(site);
-        }
+    }
+    for login in facts.logins() {
+        let site = site_facts::read(target, &login, saved.clone()).await;
+        facts.sites.insert(login, site);
     }
     facts.secrets = secrets(target, &facts.changes).await;
     plan::new(&facts)
@@ -110,15 +109,17 @@ async fn plan(target: &Target, documents: &[Document], options: &arguments::Plan
 
 /// Returns the Secrets that the changed Clusters name, from the file or else from the API server.
 async fn secrets(target: &Target, changes: &[Change]) -> BTreeMap<String, StoredSecret> {
-    let keys =
-        |secret: Secret| StoredSecret::Keys(secret.data.unwrap_or_default().into_keys().collect());
+    let describe = |secret: Secret| StoredSecret::Found {
+        is_labelled: secret.labels().contains_key(MOVE),
+        keys: secret.data.unwrap_or_default().into_keys().collect(),
+    };
     let mut found: BTreeMap<_, _> = changes
         .iter()
         .filter(|change| kind(&change.after) == "Secret")
         .filter_map(|change| {
             Some((
                 change.after.name_any(),
-                keys(change.after.clone().try_parse().ok()?),
+                describe(change.after.clone().try_parse().ok()?),
             ))
         })
         .collect();
@@ -127,7 +128,7 @@ async fn secrets(target: &Target, changes: &[Change]) -> BTreeMap<String, Stored
         for used in definition.groups.iter().flat_map(Group::secrets) {
             if let Entry::Vacant(entry) = found.entry(used.name.to_owned()) {
                 entry.insert(match api.get_opt(used.name).await {
-                    Ok(secret) => secret.map_or(StoredSecret::Missing, keys),
+                    Ok(secret) => secret.map_or(StoredSecret::Missing, describe),
                     Err(_) => StoredSecret::Unreadable,
                 });
             }

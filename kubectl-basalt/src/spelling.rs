@@ -72,7 +72,11 @@ pub fn unknown_variables(topology: &Value, class_spec: &Value) -> Vec<String> {
             let names = definitions
                 .iter()
                 .filter_map(|definition| definition["name"].as_str());
-            let cure = if class::MANIFEST.contains(&format!("\n  - name: {name}\n    required:")) {
+            let current = class::spec().unwrap_or_default();
+            let cure = if items(&current["variables"])
+                .iter()
+                .any(|known| known["name"] == name)
+            {
                 format!("apply {}.yaml of this release first", class::NAME)
             } else {
                 advice(name, names)

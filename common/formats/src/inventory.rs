@@ -1,5 +1,7 @@
 //! The names that a cluster can use at a site.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The output of the adapter's command `inventory`, or the lists in the limits of an identity.
@@ -10,6 +12,9 @@ pub struct Inventory {
     /// VM templates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vm_templates: Option<Vec<String>>,
+    /// Size of the system disk of each VM template for which it is known.
+    #[serde(rename = "systemDisksGB", skip_serializing_if = "Option::is_none")]
+    pub system_disks_gb: Option<BTreeMap<String, i64>>,
     /// Compute clusters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compute_clusters: Option<Vec<String>>,
@@ -35,6 +40,7 @@ impl Inventory {
     pub fn or(self, other: Self) -> Self {
         Self {
             vm_templates: self.vm_templates.or(other.vm_templates),
+            system_disks_gb: self.system_disks_gb.or(other.system_disks_gb),
             compute_clusters: self.compute_clusters.or(other.compute_clusters),
             drs_compute_clusters: self.drs_compute_clusters.or(other.drs_compute_clusters),
             folders: self.folders.or(other.folders),

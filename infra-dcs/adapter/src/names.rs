@@ -1,6 +1,9 @@
 //! `basalt-dcs-adapter inventory`: lists the names that the file of a cluster can use.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use clap::Args;
 use dcs_proto::MachineError;
@@ -12,9 +15,12 @@ use crate::{
     inventory,
     output::{Output, print},
     secret::Secret,
-    service::rules::check_drs_enabled,
+    service::{disk_order::system_disk, rules::check_drs_enabled},
     session::{Session, Sessions},
-    vrm::{path_of, wire::NamedObject},
+    vrm::{
+        path_of,
+        wire::{NamedObject, Vm},
+    },
 };
 
 /// Each folder costs a call, so the folders of a site with more are not listed.
@@ -43,8 +49,9 @@ pub async fn run(options: &Options, sessions: &Sessions) -> Result<(), String> {
         Output::Json => print(&lists),
         Output::Text => {
             for (kind, names) in lists.as_object().into_iter().flatten() {
-                let names = Vec::<&str>::deserialize(names).unwrap_or_default();
-                print(&format!("{kind:<18} {}", names.join(", ")));
+                if let Ok(names) = Vec::<&str>::deserialize(names) {
+                    print(&format!("{kind:<18} {}", names.join(", ")));
+                }
             }
         }
     }
@@ -61,6 +68,7 @@ async fn read(session: &Session) -> Result<Inventory, MachineError> {
     let port_groups = inventory::port_groups(session).await?;
     Ok(Inventory {
         vm_templates: Some(names(inventory::templates(session).await?)),
+        system_disks_gb: system_disks(session).await,
         compute_clusters: Some(names(inventory::compute_clusters(session).await?)),
         drs_compute_clusters: with_drs(session).await.map(sorted),
         folders: folders(session).await.map(sorted),
@@ -72,6 +80,20 @@ async fn read(session: &Session) -> Result<Inventory, MachineError> {
 
 fn sorted(names: impl IntoIterator<Item = String>) -> Vec<String> {
     BTreeSet::from_iter(names).into_iter().collect()
+}
+
+/// Only a list with all details has the disks.
+async fn system_disks(session: &Session) -> Option<BTreeMap<String, i64>> {
+    let path = format!("{}/vms", session.site_path);
+    let filter = [("isTemplate", "true"), ("detail", "2")];
+    let templates: Vec<Vm> = session.vrm.list(&path, &filter, "vms").await.ok()?;
+    let size = |vm: &Vm| {
+        Some((
+            vm.name.clone(),
+            system_disk(vm)?.quantity_gb.try_into().ok()?,
+        ))
+    };
+    Some(templates.iter().filter_map(size).collect())
 }
 
 /// Returns the compute clusters that can keep three VMs on different hosts, if that is known.

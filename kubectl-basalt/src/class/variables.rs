@@ -60,6 +60,15 @@ pub fn machine_settings(group: &Group) -> Map<String, Value> {
             }
         }
     }
-    settings.retain(|_, value| !is_empty(value));
+    remove_empty(&mut settings);
     settings
+}
+
+/// The class renders the same for an empty value as for none.
+fn remove_empty(fields: &mut Map<String, Value>) {
+    fields.retain(|_, value| !is_empty(value));
+    fields
+        .values_mut()
+        .filter_map(Value::as_object_mut)
+        .for_each(remove_empty);
 }

@@ -83,7 +83,18 @@ pub(super) fn plan(
     let fixed = irreversible(before.is_none(), old, definition.control_plane());
     plan.irreversible
         .extend(fixed.iter().map(|change| format!("{name}: {change}")));
-    if definition.groups.len() == 1 && earlier.is_none_or(|groups| groups.len() > 1) {
+    if let Some(tag) = definition.control_plane().core_dns()
+        && old.is_some_and(|old| old.core_dns().is_none())
+    {
+        plan.unchecked.insert(format!(
+            "{name}: whether a later CoreDNS than {tag} runs, which would stay"
+        ));
+    }
+    let has_workers = |groups: &[Group]| {
+        let mut workers = groups.iter().filter(|group| !group.is_control_plane());
+        workers.any(|group| group.spec.replicas != Some(0))
+    };
+    if !has_workers(&definition.groups) && earlier.is_none_or(has_workers) {
         plan.notes.push(format!(
             "{name} has no workers, so only pods that tolerate the control plane can run"
         ));
@@ -98,57 +109,21 @@ pub(super) fn plan(
     ))
 }
 
-/// Returns the groups of the unchanged Clusters that use a changed pool.
-pub(super) fn users_of_changed_pools(
-    plan: &Plan,
-    planned: &Objects,
-    now: Timestamp,
-) -> Vec<Rollout> {
-    let is_changed = |kind: &str, name: &str| {
-        let mut objects = plan.objects.iter().map(|changed| &changed.object);
-        objects.any(|object| object.kind == kind && object.name == name)
-    };
-    let mut rollouts = Vec::new();
-    for cluster in planned.of_kind("Cluster") {
-        if !is_changed("Cluster", &cluster.name_any())
-            && let Some(same) = class::definition(cluster)
-            && let Some(definition) = class::definition(cluster)
-        {
-            let view = ClusterView::new(planned, cluster);
-            let unused = &mut Plan::default();
-            let earlier = Some(same.groups.as_slice());
-            rollouts.extend(machines::plan(
-                unused,
-                planned,
-                &view,
-                earlier,
-                definition.groups,
-                now,
-            ));
-        }
-    }
-    rollouts.retain(|rollout| {
-        let pool = rollout.group.pool();
-        pool.is_some_and(|name| is_changed("DCSIpHostnamePool", name))
-    });
-    rollouts
-}
-
 /// Describes what no later edit of a control plane takes back.
 fn irreversible(is_new: bool, old: Option<&Group>, new: &Group) -> Vec<String> {
     if is_new {
         return vec!["its name, controlPlaneEndpoint and clusterNetwork never change".to_owned()];
     }
     let Some(old) = old else { return Vec::new() };
-    let dns = |group: &Group| group.release()?.core_dns.clone();
     let version = (old.version != new.version).then(|| {
         format!(
             "once a node runs {}, the version cannot be lowered",
             new.version
         )
     });
-    let tag = dns(new)
-        .filter(|tag| Some(tag) != dns(old).as_ref())
+    let tag = new
+        .core_dns()
+        .filter(|tag| Some(*tag) != old.core_dns())
         .map(|tag| format!("once CoreDNS {tag} runs, it is not downgraded"));
     version.into_iter().chain(tag).collect()
 }

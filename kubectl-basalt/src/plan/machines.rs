@@ -1,11 +1,11 @@
 //! Which machines a change creates, replaces and deletes, and what happens to their disks.
 
-use std::{collections::BTreeSet, mem};
+use std::collections::BTreeSet;
 
 use cluster_api::version::is_other_release;
 use dcs_api::class::{CONTROL_PLANE, Group};
 use jiff::Timestamp;
-use kube::ResourceExt;
+use kube::{ResourceExt, core::DynamicObject};
 
 use super::report::{GroupPlan, Obstacle, Plan};
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
     cluster::{self, ClusterView, MachineView},
     inventory,
     object::{Objects, created, deleted, items},
+    orphans::Login,
 };
 
 /// Label of a `MachineDeployment` with its name in the topology.
@@ -22,6 +23,7 @@ const AUTOSCALER: &str = "cluster.x-k8s.io/cluster-api-autoscaler-node-group";
 /// A group of the file, and what happens to it.
 pub(super) struct Rollout {
     pub group: Group,
+    pub login: Login,
     /// Number of machines afterwards.
     pub replicas: usize,
     pub change: GroupPlan,
@@ -34,9 +36,47 @@ impl Rollout {
         self.change.create + self.change.replace > 0
     }
 
+    /// Adds what keeps the group from getting a VM, now or later.
+    pub fn hinder(&self, plan: &mut Plan, obstacle: Obstacle, problem: String) {
+        if self.needs_vms() {
+            plan.block(obstacle, problem);
+        } else {
+            plan.warn_of_next_rollout(&problem);
+        }
+    }
+
     pub fn name(&self) -> String {
         format!("{}, {}", self.change.cluster, self.change.group)
     }
+}
+
+/// Returns the login with which a group of a Cluster gets its VMs.
+pub(super) fn login(cluster: &DynamicObject, group: &Group) -> Login {
+    Login::new(
+        group.variables.identity.clone(),
+        &cluster.namespace().unwrap_or_default(),
+        &group.variables.credentials_secret,
+    )
+}
+
+/// Returns a group of a Cluster that does not change.
+pub(super) fn unchanged(view: &ClusterView<'_>, group: Group) -> Rollout {
+    let running = find_running(view, &group);
+    Rollout {
+        login: login(view.object, &group),
+        replicas: replicas(&group, Some(&group), running.map(cluster::Group::desired)),
+        change: change_of(view, &group.spec.name),
+        holders: running.map(holders).unwrap_or_default(),
+        group,
+    }
+}
+
+fn find_running<'a, 'b>(
+    view: &'a ClusterView<'b>,
+    group: &Group,
+) -> Option<&'a cluster::Group<'b>> {
+    let mut groups = view.groups.iter();
+    groups.find(|running| name_of(running) == Some(&group.spec.name))
 }
 
 /// Adds the groups of a cluster to the plan. `earlier` is `None` if the cluster is new or had
@@ -52,10 +92,7 @@ pub(super) fn plan(
     let leaving = plan_removed(plan, objects, view, &groups);
     let mut rollouts = Vec::new();
     for group in groups {
-        let running = view
-            .groups
-            .iter()
-            .find(|running| name_of(running) == Some(&group.spec.name));
+        let running = find_running(view, &group);
         let before = earlier
             .into_iter()
             .flatten()
@@ -83,12 +120,18 @@ pub(super) fn plan(
             change.reasons = reasons;
         }
         if change.replace + change.delete > 0 {
-            add_losses(&mut change, objects, &machines, group.pool());
+            let replaced = change.replace;
+            let heirs = |pool: &DynamicObject| {
+                let is_same = pool.metadata.name.as_deref() == group.pool();
+                if is_same { replaced } else { 0 }
+            };
+            add_losses(&mut change, objects, &machines, heirs);
         }
         if change.create + change.replace + change.delete > 0 {
             plan.groups.push(change.clone());
         }
         let rollout = Rollout {
+            login: login(view.object, &group),
             group,
             replicas,
             change,
@@ -120,12 +163,20 @@ fn plan_removed(
     view: &ClusterView<'_>,
     groups: &[Group],
 ) -> Vec<String> {
-    let running_names: Vec<_> = view.groups.iter().filter_map(name_of).collect();
-    let pools_of_added: Vec<_> = groups
-        .iter()
-        .filter(|group| !running_names.contains(&group.spec.name.as_str()))
-        .filter_map(Group::pool)
-        .collect();
+    // The machines of a renamed group are created at once, so they take the free entries first.
+    let heirs = |pool: &DynamicObject| {
+        let added = groups
+            .iter()
+            .filter(|group| find_running(view, group).is_none())
+            .filter(|group| group.pool() == pool.metadata.name.as_deref());
+        let created: usize = added.map(|group| replicas(group, None, None)).sum();
+        let allocations = items(&pool.data["status"]["allocations"]);
+        let free = items(&pool.data["spec"]["pool"]).iter().filter(|entry| {
+            let mut held = allocations.iter();
+            !held.any(|held| held["ip"] == entry["ip"] && held["machineName"].is_string())
+        });
+        created.saturating_sub(free.count())
+    };
     let mut leaving = Vec::new();
     for running in &view.groups {
         let is_removed = |name: &&str| groups.iter().all(|group| group.spec.name != *name);
@@ -137,15 +188,7 @@ fn plan_removed(
             delete: machines.len(),
             ..change_of(view, name)
         };
-        add_losses(&mut change, objects, &machines, None);
-        // A renamed group that keeps its pool also keeps the disks.
-        let is_renamed = machines
-            .iter()
-            .filter_map(|machine| cluster::pool(objects, machine.infrastructure?))
-            .any(|pool| pools_of_added.contains(&pool.name_any().as_str()));
-        if is_renamed {
-            change.kept_disks = mem::take(&mut change.detached_disks);
-        }
+        add_losses(&mut change, objects, &machines, heirs);
         leaving.extend(holders(running));
         plan.groups.push(change);
     }
@@ -219,12 +262,13 @@ fn reasons(
         .collect()
 }
 
-/// Adds the machines that may be replaced or deleted, with their disks.
+/// Adds the machines that may be replaced or deleted, with their disks. `heirs` returns how many
+/// new machines take the entries that they leave in a pool.
 fn add_losses(
     change: &mut GroupPlan,
     objects: &Objects,
     machines: &[MachineView<'_>],
-    next_pool: Option<&str>,
+    heirs: impl Fn(&DynamicObject) -> usize,
 ) {
     change.machines = machines
         .iter()
@@ -251,10 +295,9 @@ fn add_losses(
         else {
             continue;
         };
-        let is_passed_on = pool.metadata.name.as_deref() == next_pool
-            && items(&pool.data["spec"]["pool"])
-                .iter()
-                .any(|entry| entry["ip"] == held["ip"]);
+        let mut entries = items(&pool.data["spec"]["pool"]).iter();
+        let is_listed = entries.any(|entry| entry["ip"] == held["ip"]);
+        let heirs = if is_listed { heirs(pool) } else { 0 };
         for disk in items(&status["persistentDiskStatus"])
             .iter()
             .filter(|disk| disk["ip"] == held["ip"])
@@ -262,10 +305,10 @@ fn add_losses(
             let path = disk["path"]
                 .as_str()
                 .map_or_else(|| format!("slot {}", disk["slot"]), str::to_owned);
-            if is_passed_on && change.replace > 0 {
+            if heirs > 0 {
                 change.kept_disks.insert(path.clone());
             }
-            if !is_passed_on || change.delete > 0 {
+            if heirs < change.replace + change.delete {
                 change.detached_disks.insert(path);
             }
         }

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod cluster;
+mod identity;
 mod machines;
 mod pools;
 pub mod refusal;
@@ -13,10 +14,10 @@ mod secrets;
 pub mod settings;
 mod site;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use dcs_api::class::Definition;
+use dcs_api::class::{Definition, Group};
 use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
 
@@ -27,6 +28,7 @@ pub use self::{
 };
 use crate::{
     class,
+    cluster::ClusterView,
     inventory::SiteFacts,
     object::{ObjectReference, Objects, kind},
     orphans::Login,
@@ -48,19 +50,11 @@ pub struct Change {
 impl Change {
     /// Returns a changed Cluster of the class, whose site and Secrets must be read for the plan.
     pub fn definition(&self) -> Option<Definition> {
-        let settings = settings::changed(self.before.as_ref(), &self.after);
-        class::definition(&self.after).filter(|_| !settings.is_empty())
+        class::definition(&self.after).filter(|_| self.has_settings())
     }
 
-    /// Returns the login of such a Cluster.
-    pub fn login(&self) -> Option<Login> {
-        let definition = self.definition()?;
-        let variables = &definition.control_plane().variables;
-        Some(Login::new(
-            variables.identity.clone(),
-            &self.after.namespace()?,
-            &variables.credentials_secret,
-        ))
+    fn has_settings(&self) -> bool {
+        !settings::changed(self.before.as_ref(), &self.after).is_empty()
     }
 }
 
@@ -77,6 +71,47 @@ pub struct Facts {
     pub secrets: BTreeMap<String, StoredSecret>,
     /// Current time.
     pub now: Timestamp,
+}
+
+impl Facts {
+    /// Returns the logins of the sites that must be read for the plan.
+    pub fn logins(&self) -> BTreeSet<Login> {
+        let of_clusters = self.changes.iter().filter_map(|change| {
+            Some(machines::login(
+                &change.after,
+                change.definition()?.control_plane(),
+            ))
+        });
+        let users = self.users_of_changed_pools();
+        let of_pools = users
+            .iter()
+            .map(|(cluster, group)| machines::login(cluster, group));
+        of_clusters.chain(of_pools).collect()
+    }
+
+    /// Returns the groups of the unchanged Clusters that use a changed pool.
+    fn users_of_changed_pools(&self) -> Vec<(&DynamicObject, Group)> {
+        let changed = |wanted: &str| -> BTreeSet<_> {
+            let changes = self.changes.iter();
+            changes
+                .filter(|change| kind(&change.after) == wanted && change.has_settings())
+                .map(|change| change.after.name_any())
+                .collect()
+        };
+        let pools = changed("DCSIpHostnamePool");
+        let clusters = changed("Cluster");
+        let mut users = Vec::new();
+        for cluster in &self.stored {
+            if kind(cluster) == "Cluster"
+                && !clusters.contains(&cluster.name_any())
+                && let Some(definition) = class::definition(cluster)
+            {
+                users.extend(definition.groups.into_iter().map(|group| (cluster, group)));
+            }
+        }
+        users.retain(|(_, group)| group.pool().is_some_and(|name| pools.contains(name)));
+        users
+    }
 }
 
 /// Returns the plan.
@@ -129,13 +164,12 @@ pub fn new(facts: &Facts) -> Result<Plan> {
                     &settings,
                     facts.now,
                 )?;
-                if let Some(site) = change.login().and_then(|login| facts.sites.get(&login)) {
-                    site::check(&mut plan, &pools, site, &groups);
-                }
                 secrets::check(&mut plan, &facts.secrets, change);
                 rollouts.extend(groups);
             }
-            "DCSIpHostnamePool" => pools::describe_change(&mut plan, before.as_ref(), after)?,
+            "DCSIpHostnamePool" => {
+                pools::describe_change(&mut plan, &pools, before.as_ref(), after)?
+            }
             "ClusterResourceSet" | "EtcdBackup" | "Namespace" => {}
             _ => plan.unknown.push(format!(
                 "{object}: the effect of this kind on machines is not predicted"
@@ -148,7 +182,18 @@ pub fn new(facts: &Facts) -> Result<Plan> {
             settings: if is_new { Vec::new() } else { settings },
         });
     }
-    rollouts.extend(cluster::users_of_changed_pools(&plan, &planned, facts.now));
+    for (cluster, group) in facts.users_of_changed_pools() {
+        rollouts.push(machines::unchanged(
+            &ClusterView::new(&planned, cluster),
+            group,
+        ));
+    }
+    for groups in rollouts.chunk_by_mut(|one, other| one.change.cluster == other.change.cluster) {
+        if let Some(site) = facts.sites.get(&groups[0].login) {
+            site::check(&mut plan, &pools, site, groups);
+            identity::check(&mut plan, &pools, site, groups);
+        }
+    }
     pools::check(&mut plan, &pools, &rollouts);
     addresses::check(&mut plan, &planned, &pools, &rollouts);
     add_warnings(&mut plan, &facts.changes);
@@ -157,12 +202,12 @@ pub fn new(facts: &Facts) -> Result<Plan> {
     Ok(plan)
 }
 
-/// The webhooks and the plan have the same rules for the limits of an identity.
+/// The webhooks and the plan have some rules in common.
 fn add_warnings(plan: &mut Plan, changes: &[Change]) {
     for change in changes {
         let object = ObjectReference::of(&change.after);
         for warning in &change.warnings {
-            if plan.blockers.iter().all(|known| known.message != *warning) {
+            if !plan.is_blocked_by(warning) {
                 plan.warnings.insert(format!("{object}: {warning}"));
             }
         }

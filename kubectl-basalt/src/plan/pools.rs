@@ -5,6 +5,7 @@ use dcs_api::{
     DCSIpHostnamePool,
     class::Group,
     pool::{Allocation, AllocationState, PoolEntry},
+    validation::{class::hidden_disk, related_objects::other_pools},
 };
 use kube::{ResourceExt, core::DynamicObject};
 
@@ -60,24 +61,48 @@ fn allocations(pool: &DCSIpHostnamePool) -> impl Iterator<Item = &Allocation> {
     pool.status.iter().flat_map(|status| &status.allocations)
 }
 
-/// Names the machines whose entry changes, because that replaces none of them, and the volumes that
-/// grow.
+/// Names the machines whose entry changes, because that replaces none of them, and the changes of
+/// disks that are final.
 pub(super) fn describe_change(
     plan: &mut Plan,
+    pools: &Pools,
     before: Option<&DynamicObject>,
     after: &DynamicObject,
 ) -> Result<()> {
+    let object = ObjectReference::of(after);
+    let after = parse(after)?;
+    // The webhook knows only the stored pools.
+    for warning in other_pools(&after, &pools.0) {
+        plan.warnings.insert(format!("{object}: {warning}"));
+    }
     let Some(before) = before.map(parse).transpose()? else {
         return Ok(());
     };
-    let after = parse(after)?;
     for held in allocations(&before) {
-        if let Some(machine) = &held.machine_name
-            && entry(&before, &held.ip) != entry(&after, &held.ip)
+        let old = entry(&before, &held.ip);
+        let new = entry(&after, &held.ip);
+        let Some(machine) = held.machine_name.as_ref().filter(|_| old != new) else {
+            continue;
+        };
+        plan.notes.push(format!(
+            "{machine} keeps its address, name and disks until it is replaced; only a larger \
+             quantityGB applies at once"
+        ));
+        if let Some(old) = old
+            && new.is_none_or(|new| new.network().settings() != old.network().settings())
         {
-            plan.notes.push(format!(
-                "{machine} keeps its address, name and disks until it is replaced; only a larger \
-                 quantityGB applies at once"
+            plan.warnings.insert(format!(
+                "{machine} will differ from its entry, so the cluster is not done until you \
+                 replace or delete that Machine"
+            ));
+        }
+    }
+    for new in &after.spec.pool {
+        let old = entry(&before, new.ip());
+        if old.is_some_and(|old| old.persistent_disk.len() < new.persistent_disk.len()) {
+            plan.irreversible.insert(format!(
+                "the new persistent disk of {} can be removed only with its whole entry",
+                new.ip()
             ));
         }
     }
@@ -122,8 +147,7 @@ pub(super) fn check(plan: &mut Plan, pools: &Pools, rollouts: &[Rollout]) {
         {
             plan.block(obstacle, problem);
         } else if let Some((_, problem)) = find(Replacing::All) {
-            plan.warnings
-                .insert(format!("in the next rollout, {problem}"));
+            plan.warn_of_next_rollout(&problem);
         }
     }
 }
@@ -141,6 +165,9 @@ fn obstacle(
             format!("{group}: DCSIpHostnamePool {name} does not exist; add it to the file");
         return Some((Obstacle::Addresses, problem));
     };
+    if let Some(problem) = hidden_disk(&rollout.group, pool) {
+        return Some((Obstacle::PersistentDisks, problem));
+    }
     if pools.persistent_gb(&rollout.group) > 0 && rollout.group.has_surge() {
         let cure = if rollout.group.is_control_plane() {
             "controlPlaneMaxSurge to 0"

@@ -2,6 +2,12 @@
 
 use kube::core::Status;
 
+/// Returns whether the API server or a webhook has failed, which says nothing about the object. A
+/// misspelled field in a server-side apply has the code 500 too, but no reason.
+pub fn is_outage(status: &Status) -> bool {
+    status.code == 429 || status.code >= 500 && !status.reason.is_empty()
+}
+
 /// Returns one line for each cause of the refusal of an object of this kind.
 pub fn describe(kind: &str, status: &Status) -> Vec<String> {
     if kind == "Secret" {

@@ -10,6 +10,7 @@ use crate::object::ObjectReference;
 
 /// Number of characters of a value that the text shows.
 const VALUE_WIDTH: usize = 90;
+const NEXT_ROLLOUT: &str = "in the next rollout, ";
 
 /// What applying a file would do.
 #[derive(Debug, Default, Serialize)]
@@ -108,7 +109,19 @@ pub enum Obstacle {
 impl Plan {
     /// Adds a blocker.
     pub fn block(&mut self, obstacle: Obstacle, message: String) {
+        self.warnings.remove(&format!("{NEXT_ROLLOUT}{message}"));
         self.blockers.insert(Blocker { obstacle, message });
+    }
+
+    /// Adds what would be a blocker if the change needed a new VM.
+    pub(super) fn warn_of_next_rollout(&mut self, problem: &str) {
+        if !self.is_blocked_by(problem) {
+            self.warnings.insert(format!("{NEXT_ROLLOUT}{problem}"));
+        }
+    }
+
+    pub(super) fn is_blocked_by(&self, problem: &str) -> bool {
+        self.blockers.iter().any(|known| known.message == problem)
     }
 
     /// Adds the plan of another namespace.

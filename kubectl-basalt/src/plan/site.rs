@@ -1,12 +1,10 @@
-//! Compares new machines with what their site has, and with what their identity allows.
+//! Compares groups and their pools with what their site has.
 
 use dcs_api::{
-    DCSClusterIdentity,
+    ANTI_AFFINITY,
     class::{Group, Storage},
-    identity::Amounts,
-    limits::{LimitCheck, check_totals},
+    pool::PoolEntry,
 };
-use kube::ResourceExt;
 
 use super::{
     machines::Rollout,
@@ -18,127 +16,160 @@ use crate::{
     spelling,
 };
 
-/// Adds what keeps the groups of one cluster from getting VMs.
+/// Adds what keeps the groups of one cluster from getting VMs, now or in their next rollout.
 pub(super) fn check(plan: &mut Plan, pools: &Pools, site: &SiteFacts, rollouts: &[Rollout]) {
-    for rollout in rollouts.iter().filter(|rollout| rollout.needs_vms()) {
-        plan.unchecked.extend(site.unreadable.clone());
-        for name in unlisted(&rollout.group, &site.inventory) {
-            plan.block(Obstacle::Site, format!("the site lacks the {name}"));
+    let inventory = &site.inventory;
+    for rollout in rollouts {
+        let group = &rollout.group;
+        if rollout.needs_vms() {
+            plan.unchecked.extend(site.unreadable.clone());
         }
-        if let Some(identity) = &site.identity {
-            check_limits(plan, pools, identity, &rollout.group);
+        // The cluster reports these at once.
+        for domain in &group.variables.failure_domains {
+            if let Some(problem) = Name::ComputeCluster(&domain.name).missing_in(inventory) {
+                plan.block(Obstacle::Site, problem);
+            }
         }
-    }
-    if let Some(identity) = &site.identity
-        && let Some(problem) = exceeded_total(pools, identity, rollouts)
-    {
-        plan.block(Obstacle::Identity, problem);
+        let entries = pools
+            .of_group(group)
+            .into_iter()
+            .flat_map(|pool| &pool.spec.pool);
+        let names = of_group(group).chain(entries.flat_map(of_entry));
+        for problem in names.filter_map(|name| name.missing_in(inventory)) {
+            rollout.hinder(plan, Obstacle::Site, problem);
+        }
+        system_disk(plan, site, rollout);
+        plan.warnings.extend(doubt_about_hosts(inventory, rollout));
     }
 }
 
-fn check_limits(plan: &mut Plan, pools: &Pools, identity: &DCSClusterIdentity, group: &Group) {
-    let Some(mut limits) = LimitCheck::new(identity) else {
-        return;
+fn system_disk(plan: &mut Plan, site: &SiteFacts, rollout: &Rollout) {
+    let size = rollout.group.variables.disks.system;
+    let field = rollout.group.field("disks", ".systemGB");
+    match site.system_disk_gb(&rollout.group) {
+        Some(least) if (1..least).contains(&size) => {
+            let problem =
+                format!("{field}: the VM template needs {least}; set at least that, or 0");
+            rollout.hinder(plan, Obstacle::Site, problem);
+        }
+        None if size > 0 && rollout.needs_vms() => {
+            plan.unchecked.insert(format!(
+                "{field}, which must fit the disk of the VM template"
+            ));
+        }
+        _ => {}
+    }
+}
+
+/// Describes a compute cluster that may not keep the VMs of a group on different hosts.
+fn doubt_about_hosts(inventory: &Inventory, rollout: &Rollout) -> Option<String> {
+    let group = &rollout.group;
+    let variables = &group.variables;
+    let (setting, is_set) = if group.is_control_plane() {
+        ("controlPlaneHA", variables.control_plane_ha)
+    } else {
+        (
+            ANTI_AFFINITY,
+            group
+                .annotation(ANTI_AFFINITY)
+                .is_some_and(|value| value == "true"),
+        )
     };
-    limits.group(group);
-    for domain in &group.variables.failure_domains {
-        limits.compute_cluster(&group.field("failureDomains", ""), &domain.name);
-    }
-    if let Some(pool) = pools.of_group(group) {
-        for (index, entry) in pool.spec.pool.iter().enumerate() {
-            limits.entry(
-                &format!("pool {}: spec.pool[{index}]", pool.name_any()),
-                entry,
-            );
-        }
-    }
-    for violation in limits.take() {
-        plan.block(Obstacle::Identity, violation.to_string());
-    }
-    let limits_storage = identity.spec.limits.as_ref().is_some_and(|limits| {
-        let total = limits.total.unwrap_or_default();
-        limits.max_disk_gb.or(total.storage_gb).is_some()
-    });
-    if limits_storage && group.variables.disks.system == 0 {
-        plan.unchecked.insert(
-            "the system disk of the VM template, which counts for the limits of the identity too"
-                .to_owned(),
-        );
-    }
-}
-
-/// Replacements may exceed the totals, so only the number of machines counts.
-fn exceeded_total(
-    pools: &Pools,
-    identity: &DCSClusterIdentity,
-    rollouts: &[Rollout],
-) -> Option<String> {
-    let limits = identity.spec.limits.as_ref()?.total?;
-    let used = identity.status.as_ref().and_then(|status| status.used);
-    let growth = |rollout: &Rollout| {
-        let count = rollout.change.create as i64 - rollout.change.delete as i64;
-        let size = rollout.group.size();
-        let storage_gb = size.storage_gb + pools.persistent_gb(&rollout.group);
-        Amounts {
-            vms: count,
-            cpus: count * size.cpus,
-            memory_mb: count * size.memory_mb,
-            storage_gb: count * storage_gb,
-        }
-    };
-    let more = rollouts
-        .iter()
-        .map(growth)
-        .fold(Amounts::default(), Amounts::plus);
-    check_totals(&identity.name_any(), limits, used.unwrap_or_default(), more).err()
-}
-
-/// Describes each name of a group that an inventory lacks.
-fn unlisted(group: &Group, inventory: &Inventory) -> Vec<String> {
-    let placement = &group.variables.placement;
-    let port_group = placement.switch_and_port_group();
-    let domains = group.variables.failure_domains.iter();
-    let compute_clusters = domains
+    let mut used: Vec<_> = (variables.failure_domains.iter())
+        .filter(|domain| group.is_control_plane() && domain.control_plane != Some(false))
         .map(|domain| &domain.name)
         .chain(&group.spec.failure_domain)
-        .chain(&placement.compute_cluster)
-        .map(|name| {
-            (
-                "compute cluster",
-                Some(name.as_str()),
-                &inventory.compute_clusters,
-            )
-        });
-    let storage = group
-        .storage()
-        .into_iter()
-        .map(|(_, storage)| match storage {
-            Storage::Datastore(name) => ("datastore", Some(name), &inventory.datastores),
-            Storage::DatastoreCluster(name) => (
-                "datastore cluster",
-                Some(name),
-                &inventory.datastore_clusters,
-            ),
-        });
+        .collect();
+    if used.is_empty() {
+        used.extend(&variables.placement.compute_cluster);
+    }
+    // A VM that is alone in its compute cluster needs no rule.
+    if !is_set || rollout.replicas <= used.len().max(1) {
+        return None;
+    }
+    let able = inventory.drs_compute_clusters.as_ref()?;
+    let place = match used.iter().find(|name| !able.contains(name)) {
+        Some(name) => name.as_str(),
+        None => able.is_empty().then_some("the site")?,
+    };
+    Some(format!(
+        "{}: {setting} needs DRS and a host for each VM, but {place} lacks DRS or a third host",
+        rollout.name()
+    ))
+}
+
+/// The name of an object at the site.
+enum Name<'a> {
+    VmTemplate(&'a str),
+    Folder(&'a str),
+    ComputeCluster(&'a str),
+    PortGroup(String),
+    Storage(Storage<'a>),
+}
+
+impl Name<'_> {
+    fn missing_in(&self, inventory: &Inventory) -> Option<String> {
+        let (kind, name, listed) = match *self {
+            Self::VmTemplate(name) => ("VM template", name, &inventory.vm_templates),
+            Self::Folder(name) => ("folder", name, &inventory.folders),
+            Self::ComputeCluster(name) => ("compute cluster", name, &inventory.compute_clusters),
+            Self::PortGroup(ref name) => ("port group", name.as_str(), &inventory.port_groups),
+            Self::Storage(Storage::Datastore(name)) => ("datastore", name, &inventory.datastores),
+            Self::Storage(Storage::DatastoreCluster(name)) => {
+                ("datastore cluster", name, &inventory.datastore_clusters)
+            }
+        };
+        let listed = listed.as_ref()?;
+        listed.iter().all(|other| other != name).then(|| {
+            let advice = spelling::advice(name, listed.iter().map(String::as_str));
+            format!("the site lacks the {kind} {name}; {advice}")
+        })
+    }
+}
+
+fn of_group(group: &Group) -> impl Iterator<Item = Name<'_>> {
+    let placement = &group.variables.placement;
+    let storage = group.storage().into_iter();
     [
-        ("VM template", group.vm_template(), &inventory.vm_templates),
-        ("folder", placement.folder.as_deref(), &inventory.folders),
-        (
-            "port group",
-            Some(port_group.as_str()),
-            &inventory.port_groups,
-        ),
+        group.vm_template().map(Name::VmTemplate),
+        placement.folder.as_deref().map(Name::Folder),
+        placement
+            .compute_cluster
+            .as_deref()
+            .map(Name::ComputeCluster),
+        group
+            .spec
+            .failure_domain
+            .as_deref()
+            .map(Name::ComputeCluster),
+        Some(Name::PortGroup(placement.switch_and_port_group())),
     ]
     .into_iter()
-    .chain(storage)
-    .chain(compute_clusters)
-    .filter_map(|(kind, name, listed)| {
-        let (name, listed) = name.zip(listed.as_ref())?;
-        let advice = spelling::advice(name, listed.iter().map(String::as_str));
-        listed
-            .iter()
-            .all(|other| other != name)
-            .then(|| format!("{kind} {name}; {advice}"))
-    })
-    .collect()
+    .flatten()
+    .chain(storage.map(|(_, storage)| Name::Storage(storage)))
+}
+
+fn of_entry(entry: &PoolEntry) -> impl Iterator<Item = Name<'_>> {
+    fn given(name: Option<&String>) -> Option<&str> {
+        name.map(String::as_str).filter(|name| !name.is_empty())
+    }
+
+    let nics = entry.addition_nic.iter();
+    let port_groups = nics
+        .map(|nic| (&nic.dv_switch_name, &nic.port_group_name))
+        .chain([(&entry.dv_switch_name, &entry.port_group_name)])
+        .filter_map(|(switch, name)| {
+            Some(format!(
+                "{}/{}",
+                given(switch.as_ref())?,
+                given(name.as_ref())?
+            ))
+        });
+    let storage = entry.persistent_disk.iter().filter_map(|disk| {
+        let datastore = given(disk.datastore_name.as_ref()).map(Storage::Datastore);
+        datastore.or(given(disk.datastore_cluster_name.as_ref()).map(Storage::DatastoreCluster))
+    });
+    port_groups
+        .map(Name::PortGroup)
+        .chain(storage.map(Name::Storage))
 }

@@ -5,8 +5,10 @@ use std::fs;
 use kube::core::DynamicObject;
 use kubectl_basalt::{
     access::files,
-    class, manifest,
-    plan::{self, Change, Facts, Obstacle, Plan, StoredSecret},
+    class,
+    inventory::SiteFacts,
+    manifest,
+    plan::{self, Change, Facts, Obstacle, Plan, StoredSecret, refusal},
 };
 use serde_json::{Value, json};
 
@@ -68,6 +70,7 @@ fn plan_with(from: &str, to: &str, change: impl Fn(&mut Facts)) -> Plan {
             .into_iter()
             .chain(manifest::documents(class::MANIFEST).unwrap())
             .map(object)
+            .chain(stored(BASIC))
             .collect(),
         ..Facts::default()
     };
@@ -85,13 +88,121 @@ fn the_class_needs_no_variables_of_clusterctl() {
 }
 
 #[test]
-fn a_renamed_group_that_keeps_its_pool_keeps_its_disks() {
-    let group =
-        "- name: web\n        variables: {overrides: [{name: pool, value: {name: demo-workers}}]}";
-    let plan = plan("- name: workers", group);
-    assert!(plan.blockers.is_empty(), "{plan}");
-    assert!(plan.groups[0].kept_disks.contains("/var/data"), "{plan}");
-    assert!(plan.groups[0].detached_disks.is_empty(), "{plan}");
+fn a_renamed_group_gets_the_disks_only_after_the_free_entries() {
+    for (replicas, is_kept) in [(0, false), (3, false), (4, true)] {
+        let group = format!(
+            "- name: web
+        variables: {{overrides: [{{name: pool, value: {{name: demo-workers}}}}]}}
+        replicas: {replicas}"
+        );
+        let plan = plan(
+            "- name: workers\n        class: workers\n        replicas: 2",
+            &group,
+        );
+        let removed = &plan.groups[0];
+        assert!(plan.blockers.is_empty(), "{plan}");
+        assert_eq!(removed.kept_disks.contains("/var/data"), is_kept, "{plan}");
+        assert_eq!(removed.detached_disks.is_empty(), is_kept, "{plan}");
+    }
+}
+
+/// Returns the text of a plan at a site without DRS.
+fn at_site(from: &str, to: &str) -> String {
+    let inventory = json!({
+        "systemDisksGB": {"basalt-node-v1.36.8-20261201-093000-verified": 40},
+        "computeClusters": ["a"],
+        "drsComputeClusters": [],
+        "datastores": ["a"],
+        "portGroups": ["dvs-kubernetes/pg-nodes"],
+    });
+    let site = SiteFacts {
+        inventory: serde_json::from_value(inventory).unwrap(),
+        ..SiteFacts::default()
+    };
+    let plan = plan_with(from, to, |facts| {
+        facts.sites = facts
+            .logins()
+            .into_iter()
+            .map(|login| (login, site.clone()))
+            .collect();
+    });
+    plan.to_string()
+}
+
+#[test]
+fn compares_variables_with_the_site() {
+    for (variable, expected) in [
+        (
+            "failureDomains, value: [{name: b}]",
+            "BLOCKED  the site lacks the compute cluster b",
+        ),
+        (
+            "controlPlaneHA, value: true",
+            "WARNING  demo, control-plane: controlPlaneHA needs DRS",
+        ),
+        (
+            "disks, value: {systemGB: 39, containerdGB: 1, kubeletGB: 1, etcdGB: 1}",
+            "BLOCKED  spec.topology.variables[disks].value.systemGB: the VM template needs 40",
+        ),
+    ] {
+        let plan = at_site(
+            "- name: size",
+            &format!("- {{name: {variable}}}\n    - name: size"),
+        );
+        assert!(plan.contains(expected), "{plan}");
+    }
+}
+
+#[test]
+fn names_what_follows_from_an_edit_of_an_entry() {
+    let disk =
+        "persistentDisk: [{slot: 0, quantityGB: 1, datastoreName: b, path: /var/lib/kubelet/}]";
+    for (fields, expected) in [
+        (disk, "in the next rollout, the site lacks the datastore b"),
+        (
+            disk,
+            "[disks].value: the disk for /var/lib/kubelet/ can hide",
+        ),
+        (disk, "FINAL  the new persistent disk of 10.0.1.21"),
+        (
+            "dvSwitchName: a, portGroupName: b",
+            "the site lacks the port group a/b",
+        ),
+        (
+            "machineName: demo-cp-1",
+            "demo-cp-1 is also a machineName of",
+        ),
+        (
+            "ipv6: 'fd00::1/64'",
+            "WARNING  m will differ from its entry",
+        ),
+    ] {
+        let plan = at_site("machineName: demo-worker-1", fields);
+        assert!(plan.contains(expected), "{plan}");
+    }
+}
+
+#[test]
+fn does_not_know_which_coredns_kubeadm_has_installed() {
+    let plan = plan("vmTemplate:", "coreDNS: v1.11.1\n        vmTemplate:");
+    assert!(plan.to_string().contains("a later CoreDNS"), "{plan}");
+}
+
+#[test]
+fn notes_that_the_last_worker_goes() {
+    assert!(plan("replicas: 2", "replicas: 0").notes[0].contains("has no workers"));
+}
+
+#[test]
+fn a_webhook_that_does_not_answer_refuses_nothing() {
+    for (code, reason, expected) in [
+        (500, "InternalError", true),
+        (500, "", false),
+        (422, "Invalid", false),
+    ] {
+        let status = serde_json::from_value(json!({"code": code, "reason": reason})).unwrap();
+        assert_eq!(refusal::is_outage(&status), expected, "{code} {reason}");
+    }
 }
 
 #[test]
@@ -102,14 +213,32 @@ fn warns_of_the_next_rollout_if_only_a_pool_changes() {
     assert!(plan.warnings.iter().eq([expected]), "{plan}");
 }
 
+fn secret_with(key: &str) -> StoredSecret {
+    StoredSecret::Found {
+        keys: [key.to_owned()].into(),
+        is_labelled: false,
+    }
+}
+
+#[test]
+fn warns_of_a_secret_that_a_move_leaves_behind() {
+    let login = "variables: {overrides: [{name: registry, value: {name: r, loginSecret: login}}]}";
+    for replicas in [0, 1] {
+        let group = format!("replicas: {replicas}\n        {login}");
+        let plan = plan_with("replicas: 2", &group, |facts| {
+            facts.secrets = [("login".to_owned(), secret_with("auth"))].into();
+        });
+        assert_eq!(plan.to_string().contains("behind"), replicas == 0, "{plan}");
+    }
+}
+
 #[test]
 fn names_a_secret_that_is_missing_or_lacks_its_key() {
     let with_login = "- {name: registry, value: {name: r, loginSecret: login}}\n    - name: size";
     let plan = plan_with("- name: size", with_login, |facts| {
-        let keys = StoredSecret::Keys(["password".to_owned()].into());
         facts.secrets = [
             ("dcs-credentials".to_owned(), StoredSecret::Missing),
-            ("login".to_owned(), keys),
+            ("login".to_owned(), secret_with("password")),
         ]
         .into();
     });

@@ -6,7 +6,7 @@ use crate::vrm::wire::{Disk, Vm, is_true};
 /// Returns the system disk. If several disks have the first slot of a bus, the site's flag decides.
 /// Without it, volumes that others attach differ by being independent, by a name that is not derived
 /// from the ID or the name of the VM, and by the bus SCSI, which CSI drivers use.
-pub(super) fn system_disk(vm: &Vm) -> Option<&Disk> {
+pub(crate) fn system_disk(vm: &Vm) -> Option<&Disk> {
     let candidates = vm
         .vm_config
         .disks

@@ -3,7 +3,7 @@
 mod clone_request;
 pub(crate) mod datastores;
 mod disk_options;
-mod disk_order;
+pub(crate) mod disk_order;
 pub(crate) mod files;
 mod health;
 pub(crate) mod machines;
