@@ -1,5 +1,7 @@
 //! Faults that tests inject into guests through the control API of the simulator.
 
+use std::collections::BTreeMap;
+
 use futures::future::{BoxFuture, FutureExt};
 use serde::{Deserialize, Serialize};
 
@@ -156,6 +158,12 @@ pub trait FaultInjection: Send + Sync {
     ) -> BoxFuture<'a, Result<bool, GuestError>> {
         let _ = (cluster, disruption);
         std::future::ready(Err(unsupported())).boxed()
+    }
+
+    /// Returns the text of each file that the guest of a VM has written, by its path.
+    fn files(&self, id: &str) -> Result<BTreeMap<String, String>, GuestError> {
+        let _ = id;
+        Err(unsupported())
     }
 
     /// Returns the clusters on the VMs of the site.

@@ -33,6 +33,16 @@ impl Files {
             .map(|content| String::from_utf8_lossy(&content).into_owned())
     }
 
+    /// The text of each file, by its path.
+    pub fn texts(&self) -> BTreeMap<String, String> {
+        let files = self.0.lock();
+        let text = |file: &File| String::from_utf8_lossy(&file.content.0).into_owned();
+        files
+            .iter()
+            .map(|(path, file)| (path.clone(), text(file)))
+            .collect()
+    }
+
     /// Permission bits of a file.
     pub fn mode(&self, path: &str) -> Option<u32> {
         self.0.lock().get(&normalized(path)).map(|file| file.mode)

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `GET /vms/{vm}/guest` | current faults |
 //! | `PUT /vms/{vm}/guest` | changes faults: `partitioned`, `slowDisk`, `clockSkewMs`, `etcdNoSpace`, `etcdCorrupt` |
+//! | `GET /vms/{vm}/files` | the text of each file that the guest has written |
 //! | `POST /vms/{vm}/crash` | the guest crashes, and VRM reports a stopped VM |
 //! | `POST /vms/{vm}/reboot` | the guest reboots, which VRM does not notice |
 //! | `PUT /held-boots` | guests with these host names wait before kubeadm; the others continue |
@@ -29,6 +30,7 @@ use crate::{engine::Engine, site::VmId};
 pub(super) fn routes() -> Router<Arc<Engine>> {
     Router::new()
         .route("/vms/{vm}/guest", get(faults).put(patch_faults))
+        .route("/vms/{vm}/files", get(files))
         .route("/vms/{vm}/crash", disrupt(Disruption::Crash))
         .route("/vms/{vm}/reboot", disrupt(Disruption::Reboot))
         .route("/held-boots", put(hold_boots))
@@ -63,6 +65,11 @@ async fn faults(State(engine): App, Path(vm): Path<String>) -> Answer {
     Ok(Json(json!(
         engine.fault_injection().faults(&id_of(&engine, &vm)?)?
     )))
+}
+
+async fn files(State(engine): App, Path(vm): Path<String>) -> Answer {
+    let files = engine.fault_injection().files(&id_of(&engine, &vm)?)?;
+    Ok(Json(json!(files)))
 }
 
 async fn patch_faults(State(engine): App, Path(vm): Path<String>, bytes: Bytes) -> Answer {

@@ -97,7 +97,13 @@ pub fn apply(drive: &ConfigDrive, files: &Files, console: &Console) -> Result<St
     if disks > 0 {
         console.print("cloud-init: not executed: disk_setup, fs_setup, mounts");
     }
-    Ok(document.runcmd.join("\n"))
+    let script = document.runcmd.join("\n");
+    files.write(
+        "/var/lib/cloud/instance/scripts/runcmd",
+        0o700,
+        script.as_bytes(),
+    );
+    Ok(script)
 }
 
 fn write(file: &File, files: &Files) -> Result<(), String> {

@@ -1,6 +1,6 @@
 //! Faults of machines and clusters that tests inject.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::{BoxFuture, FutureExt, try_join_all};
 use guest_platform::{
@@ -80,6 +80,13 @@ impl FaultInjection for MemoryGuests {
             self.0.patch_faults(&machine, change);
         }
         Ok(Some(faults))
+    }
+
+    fn files(&self, id: &str) -> Result<BTreeMap<String, String>, GuestError> {
+        let paths = self.0.entry(id, |entry| entry.disks.clone());
+        let disks = self.0.disks.lock().all();
+        let own = disks.iter().filter(|(path, _)| paths.contains(path));
+        Ok(own.flat_map(|(_, files)| files.texts()).collect())
     }
 
     fn hold_boots(&self, hosts: Vec<String>) -> Result<(), GuestError> {
