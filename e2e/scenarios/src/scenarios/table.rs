@@ -555,6 +555,34 @@ pub const SCENARIOS: &[Scenario] = &[
         function: all_clusters!(class::plans::run),
     },
     Scenario {
+        name: "class: seeded edits end as planned, also after a move and a restore",
+        clusters: &[
+            Cluster {
+                index: 96,
+                control_plane: 1,
+                workers: 1,
+                namespace: "drawn",
+                ..Cluster::CLASS
+            },
+            Cluster {
+                index: 97,
+                control_plane: 1,
+                workers: 1,
+                namespace: "drawn",
+                ..Cluster::CLASS
+            },
+            Cluster {
+                index: 98,
+                control_plane: 1,
+                workers: 1,
+                namespace: "drawn",
+                ..Cluster::CLASS
+            },
+        ],
+        variants: &[Variant::memory(When::Soak).needing(&[Need::Backup])],
+        function: all_clusters!(class::drawn::run),
+    },
+    Scenario {
         name: "class: the examples are created",
         clusters: &[
             Cluster {

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use environment::{Environment, cluster::Shape, example, process, steps};
+use futures::future::join_all;
 use kube::ResourceExt;
 use serde_json::Value;
 use tokio::{
@@ -12,8 +13,10 @@ use tokio::{
 };
 use xtask::progress::Progress;
 
+use super::state::{self, CONTROL_PLANE, GROUP_LABEL, State};
 use crate::invariants;
 
+pub const PLAN: &str = "basalt plan --filename FILE --inventory inventory.json";
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 pub struct ClusterFile<'a> {
@@ -50,14 +53,27 @@ impl<'a> ClusterFile<'a> {
             .arg(&environment.site.ca);
         let inventory = process::output(&mut adapter, Some(secret.to_string().as_bytes())).await?;
         fs::write(environment.dir.join("inventory.json"), inventory)?;
-        let path = environment.dir.join(format!("{}.yaml", shape.name));
-        Ok(Self {
+        Ok(Self::of(environment, shape, progress))
+    }
+
+    /// Returns the file for a namespace that is prepared.
+    pub fn of(environment: &'a Environment, shape: &'a Shape, progress: &'a Progress) -> Self {
+        Self {
             environment,
             shape,
             progress,
-            path,
+            path: environment.dir.join(format!("{}.yaml", shape.name)),
             kubeconfig: environment.management.kubeconfig.clone(),
-        })
+        }
+    }
+
+    /// Writes one document for each object. For a `List`, kubectl would load all schemas.
+    pub fn write(&self, objects: &[Value]) -> Result<()> {
+        let documents: Vec<_> = objects
+            .iter()
+            .map(|object| format!("---\n{object}\n"))
+            .collect();
+        Ok(fs::write(&self.path, documents.concat())?)
     }
 
     /// Runs kubectl in the namespace. `FILE` stands for the file.
@@ -94,21 +110,35 @@ impl<'a> ClusterFile<'a> {
 
     /// Prints the plan, and returns it as JSON.
     pub async fn plan(&self, code: i32) -> Result<Value> {
-        let plan = "basalt plan --filename FILE --inventory inventory.json";
-        self.progress.line(self.expect(plan, code).await?);
+        self.progress.line(self.expect(PLAN, code).await?);
         Ok(serde_json::from_str(
-            &self.expect(&format!("{plan} --output json"), code).await?,
+            &self.expect(&format!("{PLAN} --output json"), code).await?,
         )?)
     }
 
     /// Applies the file, and watches the cluster.
     pub async fn apply(&self, code: i32) -> Result<String> {
         self.expect("apply --filename FILE", 0).await?;
-        self.expect(&format!("basalt why {} --watch", self.shape.name), code)
+        let watched = self.watch().await?;
+        ensure!(
+            watched.code == Some(code),
+            "why ends with {:?}:\n{}",
+            watched.code,
+            watched.output
+        );
+        Ok(watched.output)
+    }
+
+    pub async fn watch(&self) -> Result<Ended> {
+        self.kubectl(&format!("basalt why {} --watch", self.shape.name))
             .await
     }
 
-    /// Applies the file, and compares all machines that come and go with its plan.
+    pub(super) async fn state(&self) -> Result<State> {
+        State::read(self.environment, self.shape).await
+    }
+
+    /// Applies the file, and compares all machines and disks that come and go with its plan.
     pub async fn change(&self) -> Result<Value> {
         self.change_despite(None).await
     }
@@ -124,8 +154,8 @@ impl<'a> ClusterFile<'a> {
             plan["blockers"][0].is_null() && is_expected,
             "the plan has doubts: {plan}"
         );
-        let before = self.machines().await?;
-        let mut seen = before.clone();
+        let before = self.state().await?;
+        let mut seen = BTreeMap::new();
         let mut collect = async || -> Result<String> {
             loop {
                 seen.extend(self.machines().await?);
@@ -137,36 +167,16 @@ impl<'a> ClusterFile<'a> {
             failed = collect() => failed?,
         };
         ensure!(watched.contains("everything is as desired"), "{watched}");
-        let after = self.machines().await?;
-        seen.extend(after.clone());
-
-        let groups = plan["groups"].as_array().context("no groups")?;
-        let planned_names = groups
-            .iter()
-            .filter_map(|planned| planned["group"].as_str());
-        for group in seen.values().map(String::as_str).chain(planned_names) {
-            let planned = groups
-                .iter()
-                .find(|planned| planned["group"] == group)
-                .unwrap_or_default();
-            for (verb, others) in [("create", &before), ("delete", &after)] {
-                let names: Vec<_> = seen
-                    .keys()
-                    .filter(|name| seen[*name] == group && !others.contains_key(*name))
-                    .collect();
-                let expected: u64 = [verb, "replace"]
-                    .iter()
-                    .filter_map(|field| planned[field].as_u64())
-                    .sum();
-                let are_named = verb == "create"
-                    || names
-                        .iter()
-                        .all(|name| planned["machines"].to_string().contains(*name));
-                ensure!(
-                    names.len() as u64 == expected && are_named,
-                    "{group}: {verb}d {names:?}, but planned {planned}\n{watched}"
-                );
-            }
+        let completed = self.state().await?.completes(&plan, &before);
+        completed.with_context(|| format!("the plan is {plan}\n{watched}"))?;
+        // No machine is replaced twice.
+        seen.retain(|name, _| !before.machines.contains_key(name));
+        for group in seen.values() {
+            let created = seen.values().filter(|other| *other == group).count();
+            ensure!(
+                created <= state::planned(&plan, group, "create"),
+                "{group}: created {seen:?}, but the plan is {plan}\n{watched}"
+            );
         }
         self.expect("basalt plan --filename FILE", 0).await?;
         Ok(plan)
@@ -178,16 +188,28 @@ impl<'a> ClusterFile<'a> {
         Ok(machines
             .iter()
             .map(|machine| {
-                let group = machine
-                    .labels()
-                    .get("topology.cluster.x-k8s.io/deployment-name");
+                let group = machine.labels().get(GROUP_LABEL);
                 (
                     machine.name_any(),
-                    group.map_or("control-plane", String::as_str).to_owned(),
+                    group.map_or(CONTROL_PLANE, String::as_str).to_owned(),
                 )
             })
             .collect())
     }
+}
+
+/// Runs work at the same time, and reports all its failures.
+pub async fn all<T>(work: impl Iterator<Item = impl Future<Output = Result<T>>>) -> Result<Vec<T>> {
+    let mut values = Vec::new();
+    let mut errors = Vec::new();
+    for result in join_all(work).await {
+        match result {
+            Ok(value) => values.push(value),
+            Err(error) => errors.push(format!("{error:#}")),
+        }
+    }
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(values)
 }
 
 /// Checks the invariants, and deletes clusters at the same time.

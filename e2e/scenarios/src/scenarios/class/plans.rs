@@ -6,9 +6,8 @@ use anyhow::{Context, Result, ensure};
 use environment::{
     Environment, cluster::Shape, example, manifests, process, steps, versions, wait,
 };
-use futures::future::join_all;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use xtask::{
     command::git,
     paths,
@@ -17,7 +16,11 @@ use xtask::{
     repository::{CLASS, CLASS_FILE},
 };
 
-use super::file::{self, ClusterFile};
+use super::{
+    content,
+    edit::Edit,
+    file::{self, ClusterFile, all},
+};
 use crate::scenarios::{identity, manual};
 
 const CASES: &str = include_str!("plans.yaml");
@@ -28,10 +31,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 struct Case {
-    variables: Map<String, Value>,
-    workers: Map<String, Value>,
-    cluster: Map<String, Value>,
-    pools: Map<String, Value>,
+    #[serde(flatten)]
+    edit: Edit,
     shows: Vec<String>,
     server_side_first: bool,
     warned: Option<String>,
@@ -74,24 +75,10 @@ pub async fn run(
 
     let later = files.iter().zip(&mut applied).zip(files.len()..);
     all(later.map(|((file, objects), document)| follow(file, objects, document))).await?;
-    fixed_variables(&files[0], applied[0][0].clone()).await?;
+    fixed_variables(&files[0], &applied[0]).await?;
     give_up_upgrade(&files[1], &applied[1]).await?;
     file::delete_all(environment, shapes, progress).await?;
     identity::delete_identity(environment, namespace).await
-}
-
-/// Runs work at the same time, and reports all its failures.
-async fn all<T>(work: impl Iterator<Item = impl Future<Output = Result<T>>>) -> Result<Vec<T>> {
-    let mut values = Vec::new();
-    let mut errors = Vec::new();
-    for result in join_all(work).await {
-        match result {
-            Ok(value) => values.push(value),
-            Err(error) => errors.push(format!("{error:#}")),
-        }
-    }
-    ensure!(errors.is_empty(), "{}", errors.join("\n"));
-    Ok(values)
 }
 
 fn released_class() -> Result<String> {
@@ -130,7 +117,7 @@ async fn create_and_follow((index, file): (usize, &ClusterFile<'_>)) -> Result<V
     let mut objects = manifests::documents(&example::read("basic", file.shape)?)?;
     objects[0]["spec"]["clusterNetwork"]["pods"]["cidrBlocks"][0] =
         json!(format!("10.20{index}.0.0/16"));
-    fs::write(&file.path, manifests::list(&objects))?;
+    file.write(&objects)?;
     file.change().await?;
     follow(file, &mut objects, index).await?;
     Ok(objects)
@@ -146,17 +133,17 @@ async fn follow(file: &ClusterFile<'_>, objects: &mut Vec<Value>, document: usiz
         let case: Case = serde_json::from_str(&text)?;
         case.run(file, objects).await.context(text)?;
     }
-    Ok(fs::write(&file.path, manifests::list(objects))?)
+    file.write(objects)
 }
 
 /// Creates a copy of a Cluster with the variables that cannot be changed. It has no pools, and so
 /// gets no VM.
-async fn fixed_variables(file: &ClusterFile<'_>, mut cluster: Value) -> Result<()> {
-    cluster["metadata"]["name"] = json!("copy");
-    let variables = &mut cluster["spec"]["topology"]["variables"];
-    merge_item(variables, "kubeProxy", &json!({"value": false}))?;
-    let interface = json!({"value": {"interface": "eth1"}});
-    merge_item(variables, "controlPlaneEndpoint", &interface)?;
+async fn fixed_variables(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()> {
+    let edit = Edit::deserialize(json!({
+        "cluster": {"metadata": {"name": "copy"}},
+        "variables": {"kubeProxy": false, "controlPlaneEndpoint": {"interface": "eth1"}},
+    }))?;
+    let cluster = edit.apply(applied, file.shape)?.remove(0);
     fs::write(file.environment.dir.join("copy.json"), cluster.to_string())?;
     let warnings = file.expect("apply --filename copy.json", 0).await?;
     for expected in [
@@ -169,22 +156,24 @@ async fn fixed_variables(file: &ClusterFile<'_>, mut cluster: Value) -> Result<(
                jsonpath={..interface}{..skipPhases}";
     let found = wait::until_ok(TIMEOUT, async || file.expect(get, 0).await).await?;
     ensure!(found == r#"eth1["addon/kube-proxy"]"#, "{found}");
+    let again = file.kubectl("basalt new copy").await?.output;
+    ensure!(again.contains("copy exists; edit its file"), "{again}");
     file.expect("delete cluster copy", 0).await.map(drop)
 }
 
 /// Starts an upgrade with a VM template that was never built, and follows the runbook.
 async fn give_up_upgrade(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()> {
     let next = versions::next_minor()?;
-    let mut edited = applied.to_vec();
-    let topology = &mut edited[0]["spec"]["topology"];
-    topology["version"] = json!(next);
-    let missing = json!({"value": [{"kubernetes": next, "vmTemplate": "never-built"}]});
-    merge_item(&mut topology["variables"], "versions", &missing)?;
-    fs::write(&file.path, manifests::list(&edited))?;
+    let edit = Edit::deserialize(json!({
+        "cluster": {"spec": {"topology": {"version": next}}},
+        "variables": {"versions": [{"kubernetes": next, "vmTemplate": "never-built"}]},
+    }))?;
+    let edited = edit.apply(applied, file.shape)?;
+    file.write(&edited)?;
     let why = file.apply(1).await?;
     ensure!(why.contains(RUNBOOK), "{why}");
 
-    fs::write(&file.path, manifests::list(applied))?;
+    file.write(applied)?;
     let page = fs::read_to_string(paths::workspace().join("docs/runbooks.md"))?;
     let (_, section) = page
         .split_once(&format!("## {RUNBOOK}"))
@@ -203,12 +192,12 @@ async fn give_up_upgrade(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()
 impl Case {
     async fn run(&self, file: &ClusterFile<'_>, applied: &mut Vec<Value>) -> Result<()> {
         if self.server_side_first {
-            fs::write(&file.path, manifests::list(applied))?;
+            file.write(applied)?;
             file.expect("apply --server-side --force-conflicts --filename FILE", 0)
                 .await?;
         }
-        let edited = self.edit(applied.clone(), file.shape)?;
-        fs::write(&file.path, manifests::list(&edited))?;
+        let edited = self.edit.apply(applied, file.shape)?;
+        file.write(&edited)?;
         if let Some(text) = &self.refused {
             let plan = file.plan(2).await?;
             ensure!(
@@ -233,7 +222,7 @@ impl Case {
             if let Some(text) = &self.why {
                 let why = file.apply(1).await?;
                 ensure!(why.contains(text), "{why}");
-                fs::write(&file.path, manifests::list(applied))?;
+                file.write(applied)?;
                 file.apply(0).await?;
             }
         } else {
@@ -246,40 +235,11 @@ impl Case {
             for text in &self.shows {
                 ensure!(specs.contains(text), "no spec contains {text}");
             }
+            content::check(file, &file.state().await?, &edited).await?;
             *applied = edited;
         }
         Ok(())
     }
-
-    fn edit(&self, mut objects: Vec<Value>, shape: &Shape) -> Result<Vec<Value>> {
-        json_patch::merge(&mut objects[0], &json!(self.cluster));
-        let topology = &mut objects[0]["spec"]["topology"];
-        for (name, value) in &self.variables {
-            let patch = json!((!value.is_null()).then(|| json!({"value": value})));
-            merge_item(&mut topology["variables"], name, &patch)?;
-        }
-        for (name, patch) in &self.workers {
-            merge_item(&mut topology["workers"]["machineDeployments"], name, patch)?;
-        }
-        for (name, entries) in &self.pools {
-            let mut pool = objects[1].clone();
-            pool["metadata"]["name"] = json!(format!("{}-{name}", shape.name));
-            pool["spec"]["pool"] = entries.clone();
-            objects.push(pool);
-        }
-        Ok(objects)
-    }
-}
-
-/// Applies a merge patch to the item with a name, which is added or removed if necessary.
-fn merge_item(list: &mut Value, name: &str, patch: &Value) -> Result<()> {
-    let items = list.as_array_mut().context("not a list")?;
-    let position = items.iter().position(|item| item["name"] == name);
-    let mut item =
-        position.map_or_else(|| json!({"name": name}), |position| items.remove(position));
-    json_patch::merge(&mut item, patch);
-    items.extend((!item.is_null()).then_some(item));
-    Ok(())
 }
 
 #[cfg(test)]
@@ -302,7 +262,7 @@ mod tests {
             let is_fixed = variable.to_string().contains("cannot be changed");
             // Beside another variable, its own effect on machines would not show.
             let is_tested = documents.iter().flatten().any(|case| {
-                case.variables.keys().eq([name])
+                case.edit.variables.keys().eq([name])
                     && if is_fixed {
                         case.refused.is_some()
                     } else {

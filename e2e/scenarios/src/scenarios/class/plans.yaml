@@ -3,7 +3,8 @@
 #
 # variables, workers  merge patches for the variables and the groups, by name
 # cluster             merge patch for the Cluster
-# pools               entries of further pools
+# overrides           the same for the variables of each group
+# pools               the same for the entries of each pool, by address
 # shows               texts that the specs of the providers' objects contain afterwards
 # serverSideFirst     whether the file is applied once with --server-side before the change
 # unknown             text in an effect that the plan does not predict
@@ -101,10 +102,10 @@
 - workers: {data: {class: workers, replicas: 1}}
   pools: &data
     data:
-    - ip: 10.0.1.31
-      mask: "24"
-      gateway: 10.0.1.1
-      persistentDisk: [{slot: 0, quantityGB: 7, datastoreName: ds-san-1, path: /var/data}]
+      10.0.1.31:
+        mask: "24"
+        gateway: 10.0.1.1
+        persistentDisk: [{slot: 0, quantityGB: 7, datastoreName: ds-san-1, path: /var/data}]
   blocked: PersistentDisks
 - workers:
     data: {class: workers, replicas: 1, rollout: {strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}}}
@@ -134,7 +135,7 @@
 - {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.2}]}, shows: [v1.14.2]}
 - serverSideFirst: true
   workers: {later: {class: workers, replicas: 1}}
-  pools: {later: [{ip: 10.0.1.32, mask: "24", gateway: 10.0.1.1}]}
+  pools: {later: {10.0.1.32: {mask: "24", gateway: 10.0.1.1}}}
 - {workers: {later: null}, unknown: with and without --server-side}
 - {variables: {credentialsSecret: nope}, blocked: Secret}
 - {variables: {registry: {name: 127.0.0.1, loginSecret: nope}}, blocked: Secret}
@@ -148,3 +149,8 @@
 - {variables: {size: {cpus: 32}}, warned: "variables[size].value.cpus: 32 CPUs exceed limits.maxCPUs"}
 - {variables: {identity: nope}, warned: "variables[identity].value: "}
 - {variables: {preKubeadmCommands: [export NODE_IP]}, warned: replaces the word NODE_IP}
+- {workers: {workers: {rollout: {strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0}}}}}, warned: also set maxUnavailable}
+- variables: {extraDisks: [{path: /var/data, sizeGB: 1}]}
+  overrides: {workers: {pool: {name: demo-data}}}
+  warned: can hide the persistent disk
+- {variables: {disks: {systemGB: 10}}, blocked: Site}
