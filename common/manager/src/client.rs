@@ -134,9 +134,18 @@ pub fn clients(
 ) -> Result<Clients, ClientError> {
     let layers = requests.layers(host(&config));
     let ClientConfigs { call, stream } = client_configs(config, user_agent);
+    // An API server whose etcd member was removed still accepts watches, but has no events. Only a
+    // new connection reaches another one.
+    let mut unpooled = http_settings();
+    unpooled.pool_max_idle_per_host(0);
     Ok(Clients {
         call: build(&call, &layers.call)?,
-        stream: build(&stream, &layers.stream)?,
+        stream: build_with(
+            &stream,
+            stream.rustls_client_config()?,
+            &unpooled,
+            &layers.stream,
+        )?,
     })
 }
 
@@ -192,10 +201,19 @@ fn with_timeouts(mut config: Config, user_agent: &str, read: Option<Duration>) -
     config
 }
 
-fn build(config: &Config, layer: &ResponseLayer) -> Result<Client, ClientError> {
+fn http_settings() -> legacy::Builder {
     let mut http = legacy::Client::builder(TokioExecutor::new());
     http.http1_max_buf_size(MAX_BUFFER_SIZE);
-    build_with(config, config.rustls_client_config()?, &http, layer)
+    http
+}
+
+fn build(config: &Config, layer: &ResponseLayer) -> Result<Client, ClientError> {
+    build_with(
+        config,
+        config.rustls_client_config()?,
+        &http_settings(),
+        layer,
+    )
 }
 
 fn build_with(
@@ -344,4 +362,51 @@ fn retry_after_header(headers: &HeaderMap) -> Option<u32> {
         .ok()?
         .parse()
         .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+        net::{TcpListener, TcpStream},
+    };
+
+    use super::*;
+
+    /// Answers each request with the number of its connection.
+    async fn serve(connection: TcpStream, number: u8) {
+        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n{number}");
+        let mut lines = BufReader::new(connection).lines();
+        while let Ok(Some(line)) = lines.next_line().await {
+            if line.is_empty() {
+                lines
+                    .get_mut()
+                    .write_all(response.as_bytes())
+                    .await
+                    .unwrap();
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn each_watch_gets_a_new_connection() {
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            for number in 0..10 {
+                tokio::spawn(serve(listener.accept().await.unwrap().0, number));
+            }
+        });
+        let config = Config::new(url.parse().unwrap());
+        let Clients { call, stream } = clients(config, "test", &Requests::default()).unwrap();
+        let mut numbers = String::new();
+        for client in [&stream, &stream, &call, &call] {
+            let request = http::Request::get("/").body(Vec::new()).unwrap();
+            numbers += &client.request_text(request).await.unwrap();
+            // A task returns the connection to the pool.
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(numbers, "0122");
+    }
 }
