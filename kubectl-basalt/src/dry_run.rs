@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 const TOPOLOGY_MANAGER: &str = "capi-topology";
 /// Field manager of `kubectl apply` without `--server-side`.
 const CLIENT_SIDE_MANAGER: &str = "kubectl-client-side-apply";
+const SERVER_SIDE_MANAGER: &str = "kubectl";
 
 /// The answer of the API server.
 pub enum Outcome {
@@ -65,9 +66,19 @@ pub async fn apply(client: &Client, namespace: &str, document: &Document) -> Res
     let before = api.get_opt(&name).await?;
     let mut results = Vec::new();
     for (parameters, patch) in requests(before.as_ref(), &written)? {
-        let parameters = parameters.dry_run().validation_strict();
-        let request = Request::new(api.resource_url()).patch(&name, &parameters, &patch)?;
-        match send(client, request.map(Body::from)).await? {
+        let dry_run = async |parameters: PatchParams| {
+            let parameters = parameters.dry_run().validation_strict();
+            let request = Request::new(api.resource_url()).patch(&name, &parameters, &patch)?;
+            send(client, request.map(Body::from)).await
+        };
+        let mut answer = dry_run(parameters.clone()).await?;
+        if let Some(warning) = answer.as_ref().err().and_then(refusal::conflict) {
+            answer = dry_run(parameters.force()).await?;
+            if let Ok(stored) = &mut answer {
+                stored.warnings.push(warning);
+            }
+        }
+        match answer {
             Ok(stored) => results.push(stored),
             Err(status) if refusal::is_outage(&status) => {
                 let causes = refusal::describe(kind(&document.object), &status);
@@ -133,14 +144,14 @@ fn requests(
     before: Option<&DynamicObject>,
     written: &Value,
 ) -> Result<Vec<(PatchParams, Patch<Value>)>> {
-    let server_side = |manager| {
-        (
-            PatchParams::apply(manager).force(),
-            Patch::Apply(written.clone()),
-        )
+    let server_side = |manager: &str| {
+        let mut parameters = PatchParams::apply(manager);
+        // Flux and Argo CD always take their fields back.
+        parameters.force = manager != SERVER_SIDE_MANAGER;
+        (parameters, Patch::Apply(written.clone()))
     };
     let Some(before) = before else {
-        return Ok(vec![server_side("kubectl")]);
+        return Ok(vec![server_side(SERVER_SIDE_MANAGER)]);
     };
     let last_server_side = before
         .managed_fields()

@@ -168,7 +168,7 @@ pub fn new(facts: &Facts) -> Result<Plan> {
                 rollouts.extend(groups);
             }
             "DCSIpHostnamePool" => {
-                pools::describe_change(&mut plan, &pools, before.as_ref(), after)?
+                pools::describe_change(&mut plan, &pools, before.as_ref(), after)?;
             }
             "ClusterResourceSet" | "EtcdBackup" | "Namespace" => {}
             _ => plan.unknown.push(format!(

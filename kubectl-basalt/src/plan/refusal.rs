@@ -8,6 +8,18 @@ pub fn is_outage(status: &Status) -> bool {
     status.code == 429 || status.code >= 500 && !status.reason.is_empty()
 }
 
+/// Describes a server-side apply that needs force. Core takes a variable over if it adds the defaults
+/// later, as when it had not read the class yet.
+pub fn conflict(status: &Status) -> Option<String> {
+    let mut causes = status.details.as_ref()?.causes.iter();
+    let cause = causes.find(|cause| cause.reason == "FieldManagerConflict")?;
+    Some(format!(
+        "{}: {}; with --server-side, add --force-conflicts",
+        cause.field.trim_start_matches('.'),
+        cause.message
+    ))
+}
+
 /// Returns one line for each cause of the refusal of an object of this kind.
 pub fn describe(kind: &str, status: &Status) -> Vec<String> {
     if kind == "Secret" {

@@ -76,6 +76,7 @@ pub async fn run(
     let later = files.iter().zip(&mut applied).zip(files.len()..);
     all(later.map(|((file, objects), document)| follow(file, objects, document))).await?;
     fixed_variables(&files[0], &applied[0]).await?;
+    names_conflict(&files[0]).await?;
     give_up_upgrade(&files[1], &applied[1]).await?;
     file::delete_all(environment, shapes, progress).await?;
     identity::delete_identity(environment, namespace).await
@@ -159,6 +160,23 @@ async fn fixed_variables(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()
     let again = file.kubectl("basalt new copy").await?.output;
     ensure!(again.contains("copy exists; edit its file"), "{again}");
     file.expect("delete cluster copy", 0).await.map(drop)
+}
+
+/// Another manager changes a field of a file that is applied on the server.
+async fn names_conflict(file: &ClusterFile<'_>) -> Result<()> {
+    let apply = "apply --server-side --filename FILE";
+    file.expect(&format!("{apply} --force-conflicts"), 0)
+        .await?;
+    let change = format!("label --overwrite cluster {} owner=other", file.shape.name);
+    file.expect(&change, 0).await?;
+    let plan = file.plan(1).await?;
+    ensure!(
+        plan["warnings"]
+            .to_string()
+            .contains("add --force-conflicts"),
+        "the plan is {plan}"
+    );
+    file.expect(apply, 1).await.map(drop)
 }
 
 /// Starts an upgrade with a VM template that was never built, and follows the runbook.

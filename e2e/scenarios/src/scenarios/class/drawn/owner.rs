@@ -127,7 +127,9 @@ impl Owner {
         }
         let has = |field: &str| !items(&plan[field]).is_empty();
         let mut warnings = items(&plan["warnings"]).iter().map(text);
-        let is_warned = warnings.any(|warning| !warning.starts_with(NEXT_ROLLOUT));
+        let is_warned = warnings.any(|warning| {
+            !warning.starts_with(NEXT_ROLLOUT) && !warning.ends_with("add --force-conflicts")
+        });
         let is_doubted = is_warned || ["blockers", "unknown", "unchecked"].into_iter().any(has);
         if is_doubted {
             // A new machine keeps the entry that it has got.
@@ -171,12 +173,11 @@ impl Owner {
     }
 
     fn command(&self, prefers_server_side: bool) -> &'static str {
-        match self.tool {
-            Tool::ServerSide => "apply --filename FILE --server-side",
-            Tool::Both if prefers_server_side => {
+        match (self.tool, prefers_server_side) {
+            (Tool::ServerSide, _) | (Tool::Both, true) => {
                 "apply --filename FILE --server-side --force-conflicts"
             }
-            Tool::ClientSide | Tool::Both => "apply --filename FILE",
+            (Tool::ClientSide, _) | (Tool::Both, false) => "apply --filename FILE",
         }
     }
 }
