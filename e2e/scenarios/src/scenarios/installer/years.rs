@@ -198,8 +198,8 @@ async fn rotation(workstation: &Workstation<'_>) -> Result<()> {
     }
     let with_old = ". prod/env; kubectl --kubeconfig old.kubeconfig get nodes";
     workstation.is_refused(with_old, &["certificate"]).await?;
-    let add_on = "get apiservice v1beta1.metrics.k8s.io";
-    if workstation.kubectl(add_on).await.is_ok() {
+    let add_on = "get apiservice v1beta1.metrics.k8s.io --ignore-not-found";
+    if !workstation.kubectl(add_on).await?.is_empty() {
         metrics_work(workstation).await?;
     }
     shell(workstation, "kubectl basalt backup prod")
