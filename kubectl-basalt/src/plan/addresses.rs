@@ -13,8 +13,8 @@ use dcs_api::{
 use kube::ResourceExt;
 
 use super::{
+    entries::Pools,
     machines::Rollout,
-    pools::Pools,
     report::{Obstacle, Plan},
 };
 use crate::{class, object::Objects};

@@ -55,7 +55,8 @@ pub(super) fn plan(
     }
     let Some(definition) = class::definition(after) else {
         plan.unknown.push(format!(
-            "{name} lacks the defaults of its class; wait until Cluster API has read the class"
+            "{name} lacks the defaults of its class, or has negative replicas; correct those, or \
+             wait until Cluster API has read the class"
         ));
         return Ok(Vec::new());
     };

@@ -7,7 +7,10 @@ use dcs_api::class::{CONTROL_PLANE, Group};
 use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
 
-use super::report::{GroupPlan, Obstacle, Plan};
+use super::{
+    entries,
+    report::{GroupPlan, Obstacle, Plan},
+};
 use crate::{
     class::variables::machine_settings,
     cluster::{self, ClusterView, MachineView},
@@ -170,12 +173,10 @@ fn plan_removed(
             .filter(|group| find_running(view, group).is_none())
             .filter(|group| group.pool() == pool.metadata.name.as_deref());
         let created: usize = added.map(|group| replicas(group, None, None)).sum();
-        let allocations = items(&pool.data["status"]["allocations"]);
-        let free = items(&pool.data["spec"]["pool"]).iter().filter(|entry| {
-            let mut held = allocations.iter();
-            !held.any(|held| held["ip"] == entry["ip"] && held["machineName"].is_string())
-        });
-        created.saturating_sub(free.count())
+        let Ok(pool) = entries::parse(pool) else {
+            return 0;
+        };
+        (created + entries::in_use(&pool).count()).saturating_sub(pool.spec.pool.len())
     };
     let mut leaving = Vec::new();
     for running in &view.groups {
@@ -278,10 +279,11 @@ fn add_losses(
         let disks = items(&machine.data["spec"]["vmConfig"]["dcsMachineDiskSpec"]);
         let paths = disks.iter().filter_map(|disk| disk["path"].as_str());
         // The other members of etcd pass its data on.
+        let has_etcd = change.group == CONTROL_PLANE;
         change.lost_disks.extend(
             paths
                 .chain(["/"])
-                .filter(|path| *path != "/var/lib/etcd")
+                .filter(|path| !(has_etcd && *path == "/var/lib/etcd"))
                 .map(str::to_owned),
         );
 

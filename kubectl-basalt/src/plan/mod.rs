@@ -5,6 +5,7 @@
 
 mod addresses;
 mod cluster;
+mod entries;
 mod identity;
 mod machines;
 mod pools;
@@ -21,7 +22,7 @@ use dcs_api::class::{Definition, Group};
 use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
 
-use self::pools::Pools;
+use self::entries::Pools;
 pub use self::{
     report::{Blocker, GroupPlan, ObjectPlan, Obstacle, Plan},
     secrets::StoredSecret,

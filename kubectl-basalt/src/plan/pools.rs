@@ -1,65 +1,19 @@
 //! Checks that the pools have the addresses and pass on the disks, in this rollout and in the next.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use dcs_api::{
     DCSIpHostnamePool,
-    class::Group,
-    pool::{Allocation, AllocationState, PoolEntry},
+    pool::Allocation,
     validation::{class::hidden_disk, related_objects::other_pools},
 };
 use kube::{ResourceExt, core::DynamicObject};
 
 use super::{
+    entries::{Pools, allocations, entry, in_use, parse},
     machines::Rollout,
     report::{Obstacle, Plan},
 };
-use crate::object::{ObjectReference, Objects};
-
-/// The pools of the namespace after the change.
-pub(super) struct Pools(pub Vec<DCSIpHostnamePool>);
-
-impl Pools {
-    pub fn of(objects: &Objects) -> Result<Self> {
-        let pools = objects.of_kind("DCSIpHostnamePool").map(parse);
-        pools.collect::<Result<_>>().map(Self)
-    }
-
-    pub fn of_group(&self, group: &Group) -> Option<&DCSIpHostnamePool> {
-        let name = group.pool()?;
-        self.0.iter().find(|pool| pool.name_any() == name)
-    }
-
-    /// Returns the most persistent storage that a machine of a group gets, in GB.
-    pub fn persistent_gb(&self, group: &Group) -> i64 {
-        let entries = self
-            .of_group(group)
-            .into_iter()
-            .flat_map(|pool| &pool.spec.pool);
-        let size = |entry: &PoolEntry| {
-            entry
-                .persistent_disk
-                .iter()
-                .map(|disk| disk.quantity_gb)
-                .sum()
-        };
-        entries.map(size).max().unwrap_or_default()
-    }
-}
-
-fn parse(pool: &DynamicObject) -> Result<DCSIpHostnamePool> {
-    serde_json::from_value(serde_json::to_value(pool)?).with_context(|| {
-        let name = ObjectReference::of(pool);
-        format!("cannot read {name}; use the plugin of the provider's release")
-    })
-}
-
-fn entry<'a>(pool: &'a DCSIpHostnamePool, ip: &str) -> Option<&'a PoolEntry> {
-    pool.spec.pool.iter().find(|entry| entry.ip() == ip)
-}
-
-fn allocations(pool: &DCSIpHostnamePool) -> impl Iterator<Item = &Allocation> {
-    pool.status.iter().flat_map(|status| &status.allocations)
-}
+use crate::object::ObjectReference;
 
 /// Names the machines whose entry changes, because that replaces none of them, and the changes of
 /// disks that are final.
@@ -189,13 +143,7 @@ fn shortage(pool: &DCSIpHostnamePool, users: &[&Rollout], replacing: Replacing) 
         let name = held.machine_name.as_ref();
         name.is_some_and(|name| user.holders.contains(name))
     };
-    let in_use: Vec<_> = allocations(pool)
-        .filter(|held| {
-            held.state != AllocationState::Free
-                && held.release_time.is_none()
-                && entry(pool, &held.ip).is_some()
-        })
-        .collect();
+    let in_use: Vec<_> = in_use(pool).collect();
     let of_others = in_use
         .iter()
         .filter(|held| !users.iter().any(|user| holds(user, held)))

@@ -7,8 +7,8 @@ use dcs_api::{
 };
 
 use super::{
+    entries::Pools,
     machines::Rollout,
-    pools::Pools,
     report::{Obstacle, Plan},
 };
 use crate::{
