@@ -7,6 +7,8 @@ use environment::{cluster::Shape, edit::find, kinds::POOL};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::state::CONTROL_PLANE;
+
 /// Merge patches for the items of a list, by their keys. Null removes an item.
 type Patches = Map<String, Value>;
 
@@ -16,7 +18,7 @@ pub struct Edit {
     cluster: Map<String, Value>,
     pub variables: Patches,
     workers: Patches,
-    /// For the variables of each group.
+    /// For the variables of each group that the file has.
     overrides: BTreeMap<String, Patches>,
     /// For the entries of each pool, by address.
     pools: BTreeMap<String, Patches>,
@@ -36,7 +38,8 @@ impl Edit {
             let mut workers = workers.into_iter().flatten();
             let group = match workers.find(|group| group["name"] == *name) {
                 Some(group) => group,
-                None => &mut topology["controlPlane"],
+                None if name == CONTROL_PLANE => &mut topology["controlPlane"],
+                None => continue,
             };
             merge_variables(&mut group["variables"]["overrides"], patches);
             if group["variables"]["overrides"][0].is_null() {

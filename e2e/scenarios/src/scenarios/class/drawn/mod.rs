@@ -144,9 +144,12 @@ impl Round<'_> {
         } = self;
         let edit = async |(index, owner): (usize, &mut Owner)| {
             let file = ClusterFile::of(environment, &shapes[index], progress);
-            let state = owner.settle(&file).await?;
             if let Some(earlier) = earlier.get(index) {
+                // Without an apply, which would repair what was lost on the way.
+                let state = owner.verify(&file, file.watch().await?).await?;
                 state.completes(&Value::Null, earlier)?;
+            } else {
+                owner.settle(&file).await?;
             }
             for _ in 0..EDITS {
                 owner.edit(&file).await?;

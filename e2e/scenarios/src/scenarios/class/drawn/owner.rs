@@ -65,7 +65,11 @@ impl Owner {
     pub async fn settle(&self, file: &ClusterFile<'_>) -> Result<State> {
         file.write(&self.objects)?;
         // Only a client-side apply removes what either kind has added.
-        let mut watched = self.apply(file, false).await?;
+        self.verify(file, self.apply(file, false).await?).await
+    }
+
+    /// Checks that the watched cluster is what the last working file says.
+    pub async fn verify(&self, file: &ClusterFile<'_>, mut watched: Ended) -> Result<State> {
         // The cause of a failed edit can remain until the next try.
         if watched.code != Some(0) {
             file.progress.line(&watched.output);
