@@ -166,13 +166,16 @@ fn plan_removed(
     view: &ClusterView<'_>,
     groups: &[Group],
 ) -> Vec<String> {
-    // The machines of a renamed group are created at once, so they take the free entries first.
-    let heirs = |pool: &DynamicObject| {
+    let created = |pool: &DynamicObject| -> usize {
         let added = groups
             .iter()
             .filter(|group| find_running(view, group).is_none())
             .filter(|group| group.pool() == pool.metadata.name.as_deref());
-        let created: usize = added.map(|group| replicas(group, None, None)).sum();
+        added.map(|group| replicas(group, None, None)).sum()
+    };
+    // The machines of a renamed group are created at once, so they can take the free entries first.
+    let heirs = |pool: &DynamicObject| {
+        let created = created(pool);
         let Ok(pool) = entries::parse(pool) else {
             return 0;
         };
@@ -190,6 +193,16 @@ fn plan_removed(
             ..change_of(view, name)
         };
         add_losses(&mut change, objects, &machines, heirs);
+        let mut pools = machines
+            .iter()
+            .filter_map(|machine| cluster::pool(objects, machine.infrastructure?));
+        if !change.detached_disks.is_empty() && pools.any(|pool| created(pool) > 0) {
+            plan.warnings.insert(format!(
+                "{}, {name}: it depends on timing which of its persistent disks the new group \
+                 gets; remove the group first, and add the new one when that is done",
+                change.cluster
+            ));
+        }
         leaving.extend(holders(running));
         plan.groups.push(change);
     }

@@ -103,6 +103,8 @@ fn a_renamed_group_gets_the_disks_only_after_the_free_entries() {
         assert!(plan.blockers.is_empty(), "{plan}");
         assert_eq!(removed.kept_disks.contains("/var/data"), is_kept, "{plan}");
         assert_eq!(removed.detached_disks.is_empty(), is_kept, "{plan}");
+        let is_doubted = plan.to_string().contains("depends on timing");
+        assert_eq!(is_doubted, replicas == 3, "{plan}");
     }
 }
 
