@@ -55,6 +55,8 @@ pub struct Engine {
     data_dir: PathBuf,
     /// Notified after each change.
     changed: Notify,
+    /// Lets a disk leave one guest before it reaches another.
+    plugging: tokio::sync::Mutex<()>,
 }
 
 impl Engine {
@@ -79,6 +81,7 @@ impl Engine {
             has_guests,
             data_dir: data_dir.to_owned(),
             changed: Notify::new(),
+            plugging: tokio::sync::Mutex::default(),
         }))
     }
 
@@ -253,6 +256,7 @@ impl Engine {
                     }
                 });
             }
+            Effect::ChangeDisks { vm } => drop(tokio::spawn(self.change_disks(vm))),
             Effect::Destroy { vm } => {
                 tokio::spawn(async move {
                     let id = VmId(vm).to_string();
@@ -265,6 +269,15 @@ impl Engine {
                     }
                 });
             }
+        }
+    }
+
+    async fn change_disks(self: Arc<Self>, vm: u64) {
+        let _turn = self.plugging.lock().await;
+        if let Some(spec) = self.spec(vm)
+            && let Err(error) = self.guests.change_disks(&spec).await
+        {
+            tracing::warn!(vm = spec.id, %error, "Cannot change the disks of a guest.");
         }
     }
 

@@ -182,9 +182,7 @@ impl Simulator {
             .await?;
         let saved = config.data_dir.join("state.json");
         let now = clock.now();
-        let mut site = Site::build(config.site, now).context("site file")?;
-        // Loop devices that a guest has mounted cannot be detached.
-        site.policy.disk_hot_unplug &= !has_guests;
+        let site = Site::build(config.site, now).context("site file")?;
         let engine = Engine::new(site, &config.data_dir, guests, has_guests, clock)?;
         if saved.exists() {
             engine

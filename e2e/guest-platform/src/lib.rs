@@ -193,6 +193,12 @@ pub trait GuestPlatform: Send + Sync {
     ) -> BoxFuture<'a, Result<(), GuestError>> {
         Box::pin(std::future::ready(Ok(())))
     }
+    /// Plugs and unplugs data disks of a running VM, so that it has those of `spec`. By default,
+    /// guests find their disks at power-on only.
+    fn change_disks<'a>(&'a self, _spec: &'a GuestSpec) -> BoxFuture<'a, Result<(), GuestError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Shows a running VM the new size of a disk. By default, guests read it at power-on only.
     fn resize_disk<'a>(
         &'a self,

@@ -53,6 +53,10 @@ impl GuestPlatform for ByTemplate {
         self.of(id).change_cdrom(id, medium)
     }
 
+    fn change_disks<'a>(&'a self, spec: &'a GuestSpec) -> BoxFuture<'a, Result<(), GuestError>> {
+        self.of(&spec.id).change_disks(spec)
+    }
+
     fn resize_disk<'a>(
         &'a self,
         id: &'a str,

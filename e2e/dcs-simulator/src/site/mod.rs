@@ -116,6 +116,8 @@ pub(crate) enum Effect {
     PowerOff { task: u64, vm: u64, safe: bool },
     /// Shows a guest the current content of its CD-ROM drive.
     ChangeCd { vm: u64 },
+    /// Shows a running guest its current disks.
+    ChangeDisks { vm: u64 },
     /// Deletes the guest of a deleted VM.
     Destroy { vm: u64 },
 }

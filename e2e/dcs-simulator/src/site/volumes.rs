@@ -374,6 +374,11 @@ impl Site {
                 _ => None,
             }
         });
+        if let Work::Attach { vm, .. } | Work::Detach { vm, .. } = *work
+            && self.is_running(Some(vm))
+        {
+            self.effects.push(Effect::ChangeDisks { vm });
+        }
         self.effects.extend(effect.flatten());
         if is_unseen {
             self.fail(now, task, codes::EXPANDED_OFFLINE);

@@ -4,7 +4,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context, Result};
-use guest_platform::{BootDisk, Bus, GuestSpec};
+use guest_platform::{BootDisk, Bus, GuestDisk, GuestSpec};
 
 use crate::guest::sandbox::network;
 
@@ -115,33 +115,37 @@ pub fn arguments(spec: &GuestSpec, image: &BootDisk, has_kvm: bool) -> Vec<Strin
     let mut disks: Vec<_> = spec.disks.iter().collect();
     disks.sort_by_key(|disk| disk.sequence);
     for disk in disks {
-        let (file, format) = if disk.system {
-            (SYSTEM_DISK.into(), "qcow2")
-        } else {
-            (escaped(&disk.path), "raw")
-        };
-        add(
-            "-drive",
-            &format!(
-                "if=none,id=disk{},file={file},format={format},cache=unsafe",
-                disk.volume_id
-            ),
-        );
-        let device = match disk.bus {
-            Bus::Virtio => "virtio-blk-pci".to_owned(),
-            Bus::Scsi => format!("scsi-hd,device_id={}", disk.serial),
-            Bus::Ide => "ide-hd".to_owned(),
-        };
-        let boot = if disk.system { ",bootindex=1" } else { "" };
-        add(
-            "-device",
-            &format!(
-                "{device},drive=disk{},serial={}{boot}",
-                disk.volume_id, disk.serial
-            ),
-        );
+        add("-drive", &drive(disk));
+        add("-device", &device(disk));
     }
     all
+}
+
+/// Returns the options for the file of a disk.
+pub fn drive(disk: &GuestDisk) -> String {
+    let (file, format) = if disk.system {
+        (SYSTEM_DISK.into(), "qcow2")
+    } else {
+        (escaped(&disk.path), "raw")
+    };
+    format!(
+        "if=none,id=disk{},file={file},format={format},cache=unsafe",
+        disk.volume_id
+    )
+}
+
+/// Returns the options for the device of a disk.
+pub fn device(disk: &GuestDisk) -> String {
+    let GuestDisk {
+        volume_id, serial, ..
+    } = disk;
+    let model = match disk.bus {
+        Bus::Virtio => "virtio-blk-pci".to_owned(),
+        Bus::Scsi => format!("scsi-hd,device_id={serial}"),
+        Bus::Ide => "ide-hd".to_owned(),
+    };
+    let boot = if disk.system { ",bootindex=1" } else { "" };
+    format!("{model},id=device{volume_id},drive=disk{volume_id},serial={serial}{boot}")
 }
 
 /// Returns a path as the value of an option of QEMU.

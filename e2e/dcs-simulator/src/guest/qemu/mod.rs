@@ -7,6 +7,7 @@
 //! ```
 
 pub mod agent;
+mod hot_plug;
 mod machine;
 mod socket;
 
@@ -93,12 +94,19 @@ impl QemuGuests {
         command: &str,
         arguments: serde_json::Value,
     ) -> Result<(), GuestError> {
+        if let Some(mut monitor) = self.monitor(id).await? {
+            monitor.call(command, arguments).await?;
+        }
+        Ok(())
+    }
+
+    async fn monitor(&self, id: &str) -> Result<Option<Socket>> {
         if !self.running.lock().contains_key(id) {
-            return Ok(());
+            return Ok(None);
         }
         let mut monitor = Socket::connect(&directory(&self.data_dir, id).join("monitor")).await?;
         monitor.call("qmp_capabilities", json!({})).await?;
-        Ok(monitor.call(command, arguments).await.map(drop)?)
+        Ok(Some(monitor))
     }
 
     async fn start(&self, spec: &GuestSpec) -> Result<Child> {
@@ -238,6 +246,16 @@ impl GuestPlatform for QemuGuests {
                 json!({"id": "cd", "filename": file, "format": "raw"}),
             ),
             None => self.command(id, "eject", json!({"id": "cd", "force": true})),
+        }
+        .boxed()
+    }
+
+    fn change_disks<'a>(&'a self, spec: &'a GuestSpec) -> BoxFuture<'a, Result<(), GuestError>> {
+        async move {
+            if let Some(mut monitor) = self.monitor(&spec.id).await? {
+                hot_plug::change(&mut monitor, &spec.disks).await?;
+            }
+            Ok(())
         }
         .boxed()
     }

@@ -2,13 +2,14 @@
 
 use std::{
     fs, io,
+    os::unix::fs::{MetadataExt, symlink},
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use anyhow::{Context, Result};
 use guest_platform::GuestDisk;
-use rustix::fs::{FileType, Mode, makedev, mknodat};
+use rustix::fs::{FileType, Mode, major, makedev, minor, mknodat};
 use tokio::process::Command;
 use tracing::debug;
 
@@ -17,7 +18,7 @@ use super::command;
 const BLOCK_DEVICES: &str = "/sys/block";
 
 /// Major number of loop devices.
-pub const LOOP_MAJOR: u32 = 7;
+const LOOP_MAJOR: u32 = 7;
 
 /// A loop device, and its name in the guest.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -29,6 +30,89 @@ pub struct Device {
     /// Serial number.
     #[serde(default)]
     pub serial: String,
+}
+
+impl Device {
+    /// Creates the node in the `/dev` of a guest, and the link of udev.
+    pub fn show(&self, dev: &Path) -> Result<()> {
+        create_node(&dev.join(&self.name), self.minor)?;
+        if !self.serial.is_empty() {
+            symlink(format!("../../{}", self.name), self.link(dev))?;
+        }
+        Ok(())
+    }
+
+    /// VIRTIO disks show 20 characters of their serial number.
+    fn link(&self, dev: &Path) -> PathBuf {
+        dev.join(format!("disk/by-id/virtio-{:.20}", self.serial))
+    }
+}
+
+/// The data disks of a running guest.
+#[derive(Default)]
+pub struct Plugged {
+    pub devices: Vec<Device>,
+    /// Number of the file system at its `/dev`, once it has got a disk while it ran.
+    dev_number: Option<u64>,
+}
+
+impl Plugged {
+    /// Plugs and unplugs disks. Unlike a real disk, a loop device works until it is unmounted.
+    pub async fn change(&mut self, dev: &Path, disks: &[GuestDisk]) -> Result<()> {
+        self.dev_number = Some(fs::metadata(dev)?.dev());
+        let is_gone = |device: &Device| disks.iter().all(|disk| disk.serial != device.serial);
+        while let Some(index) = self.devices.iter().position(is_gone) {
+            let device = self.devices.remove(index);
+            detach(device.minor).await?;
+            fs::remove_file(device.link(dev))?;
+            fs::remove_file(dev.join(device.name))?;
+        }
+        for disk in disks.iter().filter(|disk| !disk.system) {
+            if self.find(disk).is_none() {
+                let mut names = (1..=disks.len()).map(device_name);
+                let device = Device {
+                    name: names
+                        .find(|name| !dev.join(name).exists())
+                        .context("no free name")?,
+                    minor: attach(&disk.path).await?,
+                    serial: disk.serial.clone(),
+                };
+                self.devices.push(device.clone());
+                device.show(dev)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a disk the size of its file.
+    pub async fn resize(&self, disk: &GuestDisk) -> Result<()> {
+        if let Some(device) = self.find(disk) {
+            let path = format!("/dev/loop{}", device.minor);
+            command::output(Command::new("losetup").args(["--set-capacity", &path])).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the loop devices of a stopped guest. Its kubelet adds one for each raw volume.
+    pub async fn take(&mut self) -> Vec<u32> {
+        let mut minors: Vec<_> = self.devices.drain(..).map(|device| device.minor).collect();
+        if let Some(dev) = self.dev_number {
+            let list = ["--list", "--noheadings", "--output=NAME,BACK-MAJ:MIN"];
+            let listed = command::output(Command::new("losetup").args(list)).await;
+            let backing = format!(" {}:{}", major(dev), minor(dev));
+            minors.extend(listed.unwrap_or_default().lines().filter_map(|line| {
+                let name = line.trim().strip_suffix(&backing)?.trim();
+                name.strip_prefix("/dev/loop")?.parse::<u32>().ok()
+            }));
+        }
+        minors
+    }
+
+    fn find(&self, disk: &GuestDisk) -> Option<&Device> {
+        self.devices
+            .iter()
+            .find(|device| device.serial == disk.serial)
+    }
 }
 
 /// Returns the data disks with their names, sorted by sequence number. The system disk is `vda`.
@@ -86,7 +170,7 @@ fn disable_write_cache(minor: u32) {
 }
 
 /// Creates the device node, which is missing on hosts without udev.
-fn create_node(device: &Path, minor: u32) -> Result<()> {
+pub fn create_node(device: &Path, minor: u32) -> Result<()> {
     let created = mknodat(
         rustix::fs::CWD,
         device,

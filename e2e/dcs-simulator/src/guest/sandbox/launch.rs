@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     cgroup,
-    disk::{Device, LOOP_MAJOR},
+    disk::{self, Device},
     first_boot::{self, Medium},
 };
 
@@ -47,6 +47,9 @@ pub const LAUNCH: &str = "launch.json";
 /// Directories in `/var/lib` without overlay, which containerd does not support and which is slow
 /// for etcd.
 pub const PLAIN_DIRS: &[&str] = &["containerd", "etcd", "kubelet"];
+
+/// The kubelet needs a free loop device of the host for each raw volume.
+const LOOP_DEVICES: u32 = 96;
 
 /// Kernel settings that the kubelet requires. Guests read these values, but the host keeps its own.
 const KERNEL_SETTINGS: &[(&str, &str)] = &[
@@ -312,6 +315,7 @@ fn mount_devices(launch: &Launch, root: &Path) -> Result<()> {
         ("kmsg", 0o600, 1, 11),
         ("tty", 0o666, 5, 0),
         ("fuse", 0o666, 10, 229),
+        ("loop-control", 0o600, 10, 237),
     ] {
         node(
             &dev.join(name),
@@ -329,23 +333,12 @@ fn mount_devices(launch: &Launch, root: &Path) -> Result<()> {
         10,
         200,
     )?;
-    let by_id = dev.join("disk/by-id");
-    fs::create_dir_all(&by_id)?;
-    for disk in launch.disks.iter().filter(|disk| !disk.serial.is_empty()) {
-        // The link of udev. VIRTIO disks show 20 characters of their serial number.
-        std::os::unix::fs::symlink(
-            format!("../../{}", disk.name),
-            by_id.join(format!("virtio-{:.20}", disk.serial)),
-        )?;
-    }
+    fs::create_dir_all(dev.join("disk/by-id"))?;
     for disk in &launch.disks {
-        node(
-            &dev.join(&disk.name),
-            rustix::fs::FileType::BlockDevice,
-            0o660,
-            LOOP_MAJOR,
-            disk.minor,
-        )?;
+        disk.show(&dev)?;
+    }
+    for minor in 0..LOOP_DEVICES {
+        disk::create_node(&dev.join(format!("loop{minor}")), minor)?;
     }
     file_system(
         "devpts",

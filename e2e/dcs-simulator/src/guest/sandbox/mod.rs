@@ -23,7 +23,9 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use futures::future::{BoxFuture, FutureExt};
-use guest_platform::{GuestError, GuestEvent, GuestPlatform, GuestSpec, PowerOff, StopReason};
+use guest_platform::{
+    GuestDisk, GuestError, GuestEvent, GuestPlatform, GuestSpec, PowerOff, StopReason,
+};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
@@ -48,7 +50,7 @@ mod system_disk;
 mod tools;
 
 use cgroup::SiteGroups;
-use disk::Device;
+use disk::{Device, Plugged};
 use launch::Launch;
 
 /// Time in which a guest must shut down. systemd kills its services after 90 s.
@@ -100,6 +102,7 @@ struct RunningVm {
     is_killed: AtomicBool,
     /// Becomes true when all of its resources are released.
     is_off: watch::Sender<bool>,
+    disks: tokio::sync::Mutex<Plugged>,
 }
 
 impl SandboxGuests {
@@ -175,6 +178,7 @@ impl Site {
             init: watch::Sender::new(0),
             is_killed: AtomicBool::new(false),
             is_off: watch::Sender::new(false),
+            disks: tokio::sync::Mutex::default(),
         });
         {
             let mut running = self.running.lock();
@@ -193,7 +197,7 @@ impl Site {
                     Ok(())
                 }
                 Err(error) => {
-                    site.release(&spec, &resources).await;
+                    site.release(&spec, &vm, &resources).await;
                     site.running.lock().remove(&spec.id);
                     vm.is_off.send_replace(true);
                     Err(error.context(format!("start of VM {}", spec.id)))
@@ -216,9 +220,10 @@ impl Site {
         remove_start_files(&dir).context("directory")?;
         let medium =
             first_boot::extract(spec.cdrom.as_deref(), &dir.join("medium")).context("CD-ROM")?;
+        let mut disks = vm.disks.lock().await;
         for (name, data) in disk::names(&spec.disks) {
             let minor = disk::attach(&data.path).await?;
-            resources.disks.push(Device {
+            disks.devices.push(Device {
                 name,
                 minor,
                 serial: data.serial.clone(),
@@ -232,7 +237,7 @@ impl Site {
             kubernetes: self.config.image.kubernetes(&spec.image),
             groups,
             hierarchies: self.groups.names(),
-            disks: resources.disks.clone(),
+            disks: disks.devices.clone(),
             console: console.path.clone(),
             shares: self.config.shares.clone(),
             medium,
@@ -271,7 +276,7 @@ impl Site {
         let status = child.wait().await;
         tools.abort();
         debug!(vm = spec.id, ?status, "Guest has stopped.");
-        self.release(&spec, &resources).await;
+        self.release(&spec, &vm, &resources).await;
         let code = status.ok().and_then(|status| status.code());
         let dir = self.vm_dir(&spec.id);
         let reason = match code {
@@ -289,7 +294,7 @@ impl Site {
         .await;
     }
 
-    async fn release(&self, spec: &GuestSpec, resources: &Resources) {
+    async fn release(&self, spec: &GuestSpec, vm: &RunningVm, resources: &Resources) {
         if resources.has_groups {
             let groups = self.groups.clone();
             let id = spec.id.clone();
@@ -301,8 +306,8 @@ impl Site {
         for nic in &spec.nics {
             network::detach(&spec.id, nic.index).await;
         }
-        for device in &resources.disks {
-            if let Err(error) = disk::detach(device.minor).await {
+        for minor in vm.disks.lock().await.take().await {
+            if let Err(error) = disk::detach(minor).await {
                 warn!(vm = spec.id, %error, "Cannot detach a disk.");
             }
         }
@@ -440,7 +445,6 @@ impl Site {
 /// Resources of the host that a VM uses.
 #[derive(Default)]
 struct Resources {
-    disks: Vec<Device>,
     has_groups: bool,
 }
 
@@ -496,6 +500,18 @@ async fn first_process(child: &Child) -> Option<i32> {
     None
 }
 
+/// Returns the `/dev` of a guest. Until systemd runs, its first process has that of the host.
+async fn dev_of(vm: &RunningVm) -> Result<PathBuf> {
+    for _ in 0..300 {
+        let process = PathBuf::from(format!("/proc/{}", *vm.init.borrow()));
+        if fs::read_to_string(process.join("comm"))?.trim() == "systemd" {
+            return Ok(process.join("root/dev"));
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    anyhow::bail!("the guest has not booted")
+}
+
 fn boot_failure(dir: &Path) -> String {
     let reason = fs::read_to_string(dir.join(launch::FAILURE)).unwrap_or_default();
     let console = console::tail(&dir.join("console.log"), FAILURE_LINES).join("\n");
@@ -513,6 +529,31 @@ impl GuestPlatform for SandboxGuests {
         how: PowerOff,
     ) -> BoxFuture<'a, Result<(), GuestError>> {
         self.site.power_off(id, how).boxed()
+    }
+
+    fn change_disks<'a>(&'a self, spec: &'a GuestSpec) -> BoxFuture<'a, Result<(), GuestError>> {
+        async move {
+            let Some(vm) = self.site.running.lock().get(&spec.id).cloned() else {
+                return Ok(());
+            };
+            let dev = dev_of(&vm).await?;
+            Ok(vm.disks.lock().await.change(&dev, &spec.disks).await?)
+        }
+        .boxed()
+    }
+
+    fn resize_disk<'a>(
+        &'a self,
+        id: &'a str,
+        disk: &'a GuestDisk,
+    ) -> BoxFuture<'a, Result<(), GuestError>> {
+        async move {
+            let Some(vm) = self.site.running.lock().get(id).cloned() else {
+                return Ok(());
+            };
+            Ok(vm.disks.lock().await.resize(disk).await?)
+        }
+        .boxed()
     }
 
     fn destroy<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), GuestError>> {
