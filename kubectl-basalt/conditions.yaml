@@ -217,6 +217,15 @@ DCSCluster:
         Correct what the message names. If the VMs may share a host, set spec.controlPlaneHA.enabled of the DCSCluster
         to false.
       withClass: Correct what the message names. If the VMs may share a host, set `controlPlaneHA` to false.
+  VolumesReady:
+    VolumesReady: No volume for a pod waits. The message names volumes that no PersistentVolume uses.
+    VolumesUnknown:
+      waits: others
+      cause: The provider cannot read the claims of the workload cluster, or their volumes at the site.
+    VolumesWaiting:
+      waits: user
+      cause: Volumes for pods cannot be created, attached, expanded or deleted.
+      cure: Follow the message. In the workload cluster, the Events of each claim have its cause too.
   WorkerAntiAffinityReady:
     WorkerAntiAffinityReady: Workers with the anti-affinity annotation run on different hosts.
     WorkerAntiAffinityPending:

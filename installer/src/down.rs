@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use kubectl_basalt::{
-    access::{sites, terminal},
+    access::{read, sites, terminal},
     orphans::{self, Orphan},
 };
 use local_cluster::providers::DCS;
@@ -41,6 +41,7 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
             .await
             .context("`down --lost` deletes a cluster that no longer works")?;
         handover::ensure_alone(&own).await?;
+        ensure_no_volumes_of_pods(&own).await?;
         session.adopt()?;
     }
     let has_cluster = session.state.phase != Phase::Preparing;
@@ -70,6 +71,21 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
              {name},\n`down --lost` finds its VMs."
         )
     });
+    Ok(())
+}
+
+/// They would remain at the site, with no management cluster that knows them.
+async fn ensure_no_volumes_of_pods(own: &Kubernetes<'_>) -> Result<()> {
+    for infra in own.list(read::DCS_CLUSTER).await? {
+        let count = infra.data["status"]["volumes"]["count"]
+            .as_u64()
+            .unwrap_or_default();
+        ensure!(
+            count == 0,
+            "the cluster has {count} volumes for pods; delete their claims first, or use \
+             `down --lost`, which lists and deletes them too"
+        );
+    }
     Ok(())
 }
 

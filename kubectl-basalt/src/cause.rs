@@ -107,6 +107,10 @@ pub struct Explanation {
     pub blockers: Vec<Finding>,
     /// Steps in progress.
     pub steps: Vec<Finding>,
+    /// Why volumes for pods wait. That does not change the state, because any user of the cluster
+    /// could then hold up a pipeline or a rescue with one wrong claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<Finding>,
 }
 
 impl Explanation {
@@ -174,9 +178,16 @@ impl Explainer<'_> {
             state: State::Done,
             blockers,
             steps,
+            volumes: self.waiting_volumes(view),
         };
         explanation.settle();
         explanation
+    }
+
+    fn waiting_volumes(&self, view: &ClusterView<'_>) -> Option<Finding> {
+        let infrastructure = view.infrastructure?;
+        let ready = condition(infrastructure, dcs_api::condition_types::VOLUMES)?;
+        (ready.status != "True").then(|| self.finding(infrastructure, &ready, None))
     }
 
     /// Returns the findings of a cluster, in the order of their prerequisites.

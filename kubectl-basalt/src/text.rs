@@ -133,6 +133,9 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
     let explanation = &cluster.explanation;
     match explanation.state {
         State::Done if !cluster.outdated.is_empty() => {}
+        State::Done if explanation.volumes.is_some() => {
+            writeln!(text, "DONE  {name}: its machines are as desired.")?;
+        }
         State::Done => return writeln!(text, "DONE  {name}: everything is as desired."),
         State::Moving => writeln!(text, "MOVING  {name}")?,
         State::Blocked => {}
@@ -170,6 +173,15 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
         if step.condition == "Rotating" {
             writeln!(text, "               {}", step.message)?;
         }
+    }
+    if let Some(volumes) = &explanation.volumes {
+        writeln!(
+            text,
+            "VOLUMES{}  {name}: {}",
+            for_time(volumes.since, now),
+            volumes.cause
+        )?;
+        write_details(text, volumes, now)?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ pub mod console;
 pub mod credentials;
 pub mod error;
 mod object_kind;
+pub mod owner;
 
 /// Generated code of the package `dcs.machine.v1`.
 #[allow(missing_docs, clippy::all, clippy::pedantic, unused_qualifications)]

@@ -17,6 +17,9 @@ pub const PLUGIN: &str = "kubectl-basalt";
 /// The installer, which is released as a binary too, and runs only in a bundle.
 pub const INSTALLER: &str = "basalt-install";
 
+/// The program and image that mounts the volumes of pods.
+pub const NODE_PLUGIN: &str = "basalt-dcs-node";
+
 /// A provider and its place in a clusterctl repository.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Provider {
@@ -34,6 +37,8 @@ pub struct Provider {
     pub package: &'static str,
     /// Binaries, each of which is an image with this name, and their paths in the images.
     pub images: &'static [(&'static str, &'static str)],
+    /// The same for the plugin that mounts volumes on the nodes of workload clusters.
+    pub node_plugin: Option<(&'static str, &'static str)>,
     /// Image of its internal load balancer, which runs on the nodes of workload clusters.
     pub load_balancer_image: Option<&'static str>,
 }
@@ -54,6 +59,7 @@ pub const PROVIDERS: [Provider; 3] = [
         components: "bootstrap-components.yaml",
         package: "bootstrap-kubeadm",
         images: &[("basalt-bootstrap-kubeadm", "manager")],
+        node_plugin: None,
         load_balancer_image: None,
     },
     Provider {
@@ -64,6 +70,7 @@ pub const PROVIDERS: [Provider; 3] = [
         components: "control-plane-components.yaml",
         package: "controlplane-kubeadm",
         images: &[("basalt-controlplane-kubeadm", "manager")],
+        node_plugin: None,
         load_balancer_image: None,
     },
     Provider {
@@ -77,6 +84,7 @@ pub const PROVIDERS: [Provider; 3] = [
             ("basalt-dcs-controller", "manager"),
             ("basalt-dcs-adapter", "basalt-dcs-adapter"),
         ],
+        node_plugin: Some((NODE_PLUGIN, NODE_PLUGIN)),
         load_balancer_image: Some("basalt-keepalived"),
     },
 ];
@@ -90,6 +98,7 @@ pub const BACKUP: Provider = Provider {
     components: "addon-components.yaml",
     package: "backup",
     images: &[("basalt-backup", "manager")],
+    node_plugin: None,
     load_balancer_image: None,
 };
 
@@ -109,9 +118,14 @@ impl Provider {
             .with_context(|| format!("there is no crate {}", self.package))
     }
 
+    /// Returns all its binaries, and their paths in their images.
+    pub fn binaries(&self) -> impl Iterator<Item = (&'static str, &'static str)> + Clone {
+        self.images.iter().copied().chain(self.node_plugin)
+    }
+
     /// Returns the names of all its images.
     pub fn image_names(&self) -> impl Iterator<Item = &'static str> {
-        let programs = self.images.iter().map(|(name, _)| *name);
+        let programs = self.binaries().map(|(name, _)| name);
         programs.chain(self.load_balancer_image)
     }
 

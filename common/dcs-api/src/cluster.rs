@@ -6,7 +6,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::{Condition, Initialization, LocalReference, identity::IdentityReference, schema};
+use super::{
+    Condition, Initialization, LocalReference,
+    identity::IdentityReference,
+    schema,
+    volumes::{VolumeUsage, Volumes},
+};
 
 /// `DCSClusterSpec` defines the desired state of a `DCSCluster`: the DCS site that runs the
 /// cluster's VMs, the credentials for it, and the endpoint of the API server.
@@ -92,6 +97,11 @@ pub struct DCSClusterSpec {
     /// same. It cannot be changed once the infrastructure is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
+    /// volumes lets the claims of pods get disks of the site, and installs the node plugin for them
+    /// in the workload cluster. It is experimental. A change replaces no machine. It cannot be
+    /// removed while such volumes exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<Volumes>,
 }
 
 impl DCSClusterSpec {
@@ -246,6 +256,9 @@ pub struct DCSClusterStatus {
     /// v1beta1 contract reads this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<bool>,
+    /// volumes reports the volumes for pods. The condition `VolumesReady` names those that wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<VolumeUsage>,
 }
 
 /// Reads a list. Anything else counts as empty.

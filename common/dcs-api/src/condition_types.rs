@@ -31,6 +31,8 @@ pub const CONTROL_PLANE_HA: &str = "ControlPlaneHAReady";
 pub const ANTI_AFFINITY: &str = "WorkerAntiAffinityReady";
 /// The compute clusters that are selected as failure domains are usable.
 pub const FAILURE_DOMAINS: &str = "FailureDomainsReady";
+/// No volume for a pod waits for anything but a running step.
+pub const VOLUMES: &str = "VolumesReady";
 
 /// Conditions that are removed when they no longer apply.
 pub const OPTIONAL: &[&str] = &[
@@ -43,4 +45,5 @@ pub const OPTIONAL: &[&str] = &[
     CONTROL_PLANE_HA,
     ANTI_AFFINITY,
     FAILURE_DOMAINS,
+    VOLUMES,
 ];

@@ -27,6 +27,7 @@ pub mod sequence;
 pub mod service_addresses;
 pub mod template;
 pub mod validation;
+pub mod volumes;
 
 use cluster_api::conditions::{
     ConditionUpdate,

@@ -9,9 +9,10 @@ use kube::ResourceExt;
 
 use crate::{
     DCSClusterIdentity, DCSMachineSpec,
-    class::{Group, Storage},
+    class::Group,
     identity::{Amounts, Limits, TotalLimits},
     pool::{PersistentDisk, PoolEntry},
+    volumes::Storage,
 };
 
 /// Collects the violations of an identity's limits.
@@ -133,11 +134,7 @@ impl<'a> LimitCheck<'a> {
             self.compute_cluster(&field(".computeCluster"), name);
         }
         for (field, storage) in group.storage() {
-            let values = match storage {
-                Storage::Datastore(name) => ["", name, ""],
-                Storage::DatastoreCluster(name) => ["", "", name],
-            };
-            self.datastore([(); 3].map(|()| field.clone()), values);
+            self.storage(&field, storage);
         }
         let size = group.size();
         let cpus = ("maxCPUs", self.limits.max_cpus);
@@ -156,6 +153,21 @@ impl<'a> LimitCheck<'a> {
             "GB in total",
             disks,
         );
+    }
+
+    /// Checks a datastore or a datastore cluster.
+    pub fn storage(&mut self, field: &str, storage: Storage<'_>) {
+        let values = match storage {
+            Storage::Datastore(name) => ["", name, ""],
+            Storage::DatastoreCluster(name) => ["", "", name],
+        };
+        self.datastore([(); 3].map(|()| field.to_owned()), values);
+    }
+
+    /// Checks the size of a volume for pods.
+    pub fn volume_size(&mut self, field: &str, size_gb: u64) {
+        let limit = ("maxPersistentDiskGB", self.limits.max_persistent_disk_gb);
+        self.at_most(field, size_gb.try_into().unwrap_or(i64::MAX), "GB", limit);
     }
 
     /// Checks the port groups and the persistent disks of a pool entry. `path` is its field.

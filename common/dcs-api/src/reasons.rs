@@ -139,16 +139,17 @@ reasons! {
     /// Reason of a condition of a `DCSCluster`.
     ClusterReason {
         (Nothing, None):
-            Accepted, ControlPlaneHAReady, FailureDomainsReady, Ready, WorkerAntiAffinityReady;
+            Accepted, ControlPlaneHAReady, FailureDomainsReady, Ready, VolumesReady,
+            WorkerAntiAffinityReady;
         (Step, None):
             Deleting, Provisioning, WaitingForCluster;
         (Others, None):
             ControlPlaneHAPending, SiteBusy, SiteError, SiteNotNormal, SiteThrottled,
-            SiteUnreachable, UnexpectedResponse, WorkerAntiAffinityPending;
+            SiteUnreachable, UnexpectedResponse, VolumesUnknown, WorkerAntiAffinityPending;
         (Others, Some("KeepingRule")):
             ControlPlaneHAFailed, WorkerAntiAffinityFailed;
         (Person, None):
-            Expiring, InUse;
+            Expiring, InUse, VolumesWaiting;
         (Person, Some("LoggingIn")):
             CredentialsInvalid, CredentialsMissing, IdentityNotFound, LockedOut,
             NamespaceNotAllowed, PasswordChangeRequired, SiteNotFound, SiteRefused;

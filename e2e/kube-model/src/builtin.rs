@@ -17,7 +17,9 @@ pub const API_EXTENSIONS: &str = "apiextensions.k8s.io";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
 /// Kinds that are only stored: group, kind, plural, and whether they are namespaced.
-const PLAIN: [(&str, &str, &str, bool); 6] = [
+const PLAIN: [(&str, &str, &str, bool); 8] = [
+    ("storage.k8s.io", "CSIDriver", "csidrivers", false),
+    ("storage.k8s.io", "StorageClass", "storageclasses", false),
     ("", "PersistentVolume", "persistentvolumes", false),
     ("", "PersistentVolumeClaim", "persistentvolumeclaims", true),
     ("", "Service", "services", true),
@@ -76,7 +78,14 @@ fn build() -> Registry {
     workloads(&mut registry);
     roles(&mut registry);
     for (group, name, plural, is_namespaced) in PLAIN {
-        registry.install(kind(group, name, plural, is_namespaced, []));
+        let mut resource = kind(group, name, plural, is_namespaced, []);
+        resource.behaviour.has_status = [
+            "PersistentVolume",
+            "PersistentVolumeClaim",
+            "VolumeAttachment",
+        ]
+        .contains(&name);
+        registry.install(resource);
     }
     registry
 }

@@ -37,6 +37,14 @@ pub const CONFIG_MAP: Kind = kind("", "v1", "ConfigMap", "configmaps");
 pub const LEASE: Kind = kind("coordination.k8s.io", "v1", "Lease", "leases");
 pub const NODE: Kind = kind("", "v1", "Node", "nodes");
 pub const POD: Kind = kind("", "v1", "Pod", "pods");
+pub const CLAIM: Kind = kind("", "v1", "PersistentVolumeClaim", "persistentvolumeclaims");
+pub const VOLUME: Kind = kind("", "v1", "PersistentVolume", "persistentvolumes");
+pub const ATTACHMENT: Kind = kind(
+    "storage.k8s.io",
+    "v1",
+    "VolumeAttachment",
+    "volumeattachments",
+);
 pub const SIGNING_REQUEST: Kind = kind(
     "certificates.k8s.io",
     "v1",

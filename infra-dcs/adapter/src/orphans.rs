@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::Args;
-use dcs_proto::{MachineError, v1::Owner};
+use dcs_proto::{MachineError, owner::OwnerKind, v1::Owner};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -181,7 +181,8 @@ pub struct Objects {
     holders: HashSet<String>,
     /// Names of the scheduling rules of all `DCSCluster`s.
     rules: HashSet<String>,
-    clusters: usize,
+    /// `namespace/name` of each `DCSCluster`.
+    clusters: HashSet<String>,
 }
 
 impl fmt::Display for Objects {
@@ -191,7 +192,7 @@ impl fmt::Display for Objects {
         write!(
             formatter,
             "{} DCSCluster(s), {machines} DCSMachine(s) and {pools} DCSIpHostnamePool(s)",
-            self.clusters
+            self.clusters.len()
         )
     }
 }
@@ -248,7 +249,7 @@ impl Objects {
         let key = format!("{namespace}/{name}");
         match kind {
             "DCSClusterList" => {
-                self.clusters += 1;
+                self.clusters.insert(key);
                 self.rules.insert(format!("capi-{namespace}-{name}-cp"));
                 self.rules
                     .insert(text(&object["status"]["controlPlaneHA"]["ruleName"]));
@@ -276,6 +277,17 @@ impl Objects {
                     .extend(holders.map(|machine| format!("{namespace}/{machine}")));
             }
         }
+    }
+
+    fn missing_owner_of_volume(&self, owner: &Owner) -> Option<String> {
+        if let OwnerKind::PodVolumes { namespace, name } = owner.kind() {
+            let cluster = format!("{namespace}/{name}");
+            return (!self.clusters.contains(&cluster)).then(|| format!("DCSCluster {cluster}"));
+        }
+        // The mark is `namespace/pool/address/slot`.
+        let parts: Vec<_> = owner.resource.split('/').take(2).collect();
+        let pool = parts.join("/");
+        (!self.pools.contains(&pool)).then(|| format!("DCSIpHostnamePool {pool}"))
     }
 
     fn has_machine(&self, owner: &Owner) -> bool {
@@ -332,20 +344,13 @@ pub async fn compare(session: &Session, objects: &Objects) -> Result<Report, Mac
             unmarked += u32::from(volumes::is_pool_name(&volume.name));
             continue;
         };
-        // The mark is `namespace/pool/address/slot`.
-        let pool = owner
-            .resource
-            .split('/')
-            .take(2)
-            .collect::<Vec<_>>()
-            .join("/");
         if owner.management_cluster != objects.management_cluster {
             others += 1;
-        } else if !objects.pools.contains(&pool) {
+        } else if let Some(missing) = objects.missing_owner_of_volume(&owner) {
             report.add(
                 "volume",
                 format!("{} ({})", volume.name, volume.urn),
-                format!("DCSIpHostnamePool {pool}"),
+                missing,
             );
         }
     }

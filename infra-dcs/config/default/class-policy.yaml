@@ -45,7 +45,7 @@ spec:
   - name: neverOverridden
     expression: >-
       ['certSANs', 'controlPlaneArguments', 'controlPlaneEndpoint', 'controlPlaneHA', 'controlPlaneMaxSurge',
-      'credentialsSecret', 'failureDomains', 'identity', 'kubeProxy', 'oidc', 'podSecurity', 'serviceAddresses']
+      'credentialsSecret', 'failureDomains', 'identity', 'kubeProxy', 'oidc', 'podSecurity', 'serviceAddresses', 'volumes']
   validations:
   # Cluster API does not let a version be lowered again.
   - expression: >-

@@ -6,3 +6,4 @@ metadata:
   namespace: capdcs-system
 data:
   LOAD_BALANCER_IMAGE: registry.invalid/basalt-keepalived:v0.4.0
+  VOLUME_PLUGIN_IMAGE: registry.invalid/basalt-dcs-node:v0.4.0

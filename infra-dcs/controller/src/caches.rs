@@ -31,6 +31,7 @@ use crate::{
         recent_calls::RecentCalls,
         restart::{RestartRequest, restart_request},
         unwritten::{IndexValues, UnwrittenRecords},
+        volumes::VolumeReports,
     },
     site::Identities,
 };
@@ -90,6 +91,8 @@ pub struct Caches {
     pub unwritten: UnwrittenRecords,
     /// Recent calls that change something at a site.
     pub recent_calls: RecentCalls,
+    /// The state of the volumes for pods.
+    pub volume_reports: VolumeReports,
 }
 
 impl Caches {
@@ -189,6 +192,7 @@ impl Caches {
             addresses: manager.informer(addresses),
             unwritten: UnwrittenRecords::default(),
             recent_calls: RecentCalls::default(),
+            volume_reports: VolumeReports::default(),
         }
     }
 

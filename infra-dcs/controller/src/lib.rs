@@ -36,6 +36,7 @@ use crate::{
         remediation::{self, RemediationReconciler},
         secrets::{self, SecretReconciler},
         template::{self, TemplateReconciler},
+        volumes::{self, VolumeReconciler},
     },
     site::Sites,
     takeover::TakeoverError,
@@ -73,6 +74,9 @@ pub struct Args {
     /// internal and no image
     #[arg(long, env = "LOAD_BALANCER_IMAGE", value_parser = image_name, value_name = "IMAGE")]
     load_balancer_image: Option<String>,
+    /// Container image of the node plugin, which the provider installs in clusters with volumes
+    #[arg(long, env = "VOLUME_PLUGIN_IMAGE", value_parser = image_name, value_name = "IMAGE")]
+    volume_plugin_image: Option<String>,
 }
 
 /// Accepts the characters that `image` of a load balancer may have.
@@ -109,6 +113,7 @@ pub fn effects() -> impl Iterator<Item = &'static str> {
         .chain(template::EFFECTS)
         .chain(secrets::EFFECTS)
         .chain(remediation::EFFECTS)
+        .chain(volumes::EFFECTS)
         .copied()
 }
 
@@ -149,6 +154,7 @@ pub async fn run(args: Args) -> Result<(), TakeoverError> {
         &Defaults {
             stop_timeout: args.vm_stop_timeout,
             load_balancer_image,
+            volume_plugin_image: args.volume_plugin_image.filter(|image| !image.is_empty()),
         },
     );
     manager.metrics().include_sidecar(move || {
@@ -188,7 +194,19 @@ pub fn register(
     let reconciler = SecretReconciler::new(manager, &caches);
     let secret_checks = secrets::register(manager, &caches, reconciler, concurrency.clusters);
     let reconciler = ClusterReconciler::new(manager, &caches, sites, &management, secret_checks);
-    cluster::register(manager, &caches, reconciler, concurrency.clusters);
+    let statuses = cluster::register(manager, &caches, reconciler, concurrency.clusters);
+
+    let image = defaults.volume_plugin_image.clone();
+    let reconciler = VolumeReconciler::new(
+        manager,
+        &caches,
+        sites,
+        &management,
+        &quota,
+        image,
+        statuses,
+    );
+    volumes::register(manager, &caches, reconciler, concurrency.clusters);
     identity::register(manager, &caches.identities);
     quota::register(manager, &caches);
     let disks = DiskReconciler::new(manager, &caches, sites, &management, &pool_changes, &quota);

@@ -16,6 +16,7 @@ const ACT: &[&str] = &[
     "secrets.rs",
     "quota/status.rs",
     "template/mod.rs",
+    "volumes/act",
 ];
 /// Writes to an API server.
 const WRITES: &[&str] = &[
@@ -41,6 +42,7 @@ const PREFIXES: &[&str] = &[
     "pool-",
     "remediation-",
     "template-",
+    "volumes-",
 ];
 
 /// Returns the code of all files in `src` without their tests, by path.

@@ -59,6 +59,8 @@ const ALLOWED: &[Allowed] = &[
         "dcsclusters v1beta1 /spec/serviceAddresses",
         "reserves the addresses of Services of type LoadBalancer",
     ),
+    addition("dcsclusters v1beta1 /spec/volumes", "volumes for pods"),
+    addition("dcsclusters v1beta1 /status/volumes", "volumes for pods"),
     addition(SECRET_REQUIRED, "a cluster with an identity has no Secret"),
     addition(FAILURE_DOMAINS, "the v1beta2 contract reads a list"),
     addition(

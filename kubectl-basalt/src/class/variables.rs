@@ -29,7 +29,8 @@ impl Replaces {
             | "failureDomains"
             | "identity"
             | "kubeProxy"
-            | "serviceAddresses" => Self::Nothing,
+            | "serviceAddresses"
+            | "volumes" => Self::Nothing,
             "certSANs" | "controlPlaneArguments" | "oidc" | "podSecurity" => Self::ControlPlane,
             "taints" => Self::Workers,
             _ => Self::All,

@@ -87,6 +87,7 @@ fn collect(value: &Value, images: &mut BTreeSet<String>) {
             let names = names.chain([
                 &value["controlPlaneLoadBalancer"]["image"],
                 &value["LOAD_BALANCER_IMAGE"],
+                &value["VOLUME_PLUGIN_IMAGE"],
             ]);
             images.extend(
                 names

@@ -30,6 +30,10 @@ pub(super) fn render(flags: &Flags, settings: &Settings, additions: &Additions) 
     [
         cluster(flags, settings),
         optional_variables(flags, network, additions),
+        flags
+            .volumes_gb
+            .map(|total| volumes_variable(total, settings))
+            .unwrap_or_default(),
         additions
             .registry
             .as_ref()
@@ -158,6 +162,19 @@ fn optional_variables(flags: &Flags, network: &Network, additions: &Additions) -
         );
     }
     text
+}
+
+fn volumes_variable(total_gb: u32, settings: &Settings) -> String {
+    let mut fields = format!("totalGB: {total_gb}\n");
+    for (field, name) in &settings.placement {
+        if ["datastore", "datastoreCluster"].contains(field) {
+            fields += &format!("{field}s:\n- {}\n", scalar(name));
+        }
+    }
+    format!(
+        "    - name: volumes\n      value:\n{}",
+        indented(&fields, 8)
+    )
 }
 
 fn registry_variable(registry: &Registry) -> String {

@@ -42,6 +42,9 @@ pub struct Flags {
     /// How the space of disks is allocated [default: Thin]
     #[arg(long, value_parser = ["Thin", "Thick", "LazyZeroed"])]
     pub provisioning: Option<String>,
+    /// Let pods get volumes on the same storage, up to this sum of sizes (experimental)
+    #[arg(long, value_name = "GB")]
+    pub volumes_gb: Option<u32>,
     /// Gateway of the nodes with the prefix length of its subnet, such as 10.0.1.1/24
     #[arg(long, value_name = "ADDRESS/LENGTH")]
     pub gateway: Option<String>,

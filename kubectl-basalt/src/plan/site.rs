@@ -2,8 +2,9 @@
 
 use dcs_api::{
     ANTI_AFFINITY,
-    class::{Group, Storage},
+    class::Group,
     pool::PoolEntry,
+    volumes::{Storage, Volumes},
 };
 
 use super::{
@@ -29,6 +30,11 @@ pub(super) fn check(plan: &mut Plan, pools: &Pools, site: &SiteFacts, rollouts: 
             if let Some(problem) = Name::ComputeCluster(&domain.name).missing_in(inventory) {
                 plan.block(Obstacle::Site, problem);
             }
+        }
+        for storage in group.variables.volumes.iter().flat_map(Volumes::storage) {
+            let problem = Name::Storage(storage).missing_in(inventory);
+            plan.warnings
+                .extend(problem.map(|problem| format!("volumes: {problem}")));
         }
         let entries = pools
             .of_group(group)

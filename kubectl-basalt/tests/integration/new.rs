@@ -48,6 +48,23 @@ fn the_basic_example_is_short_and_in_the_readme() {
 }
 
 #[test]
+fn volumes_get_the_storage_of_the_machines() {
+    let text = file(
+        &flags(&format!("{NETWORK} --volumes-gb 500")),
+        &inventory(),
+        None,
+    )
+    .unwrap();
+    let cluster = &manifest::documents(&text).unwrap()[0];
+    let value = serde_json::json!({"totalGB": 500, "datastoreClusters": ["dsc-kubernetes"]});
+    let variables = cluster["spec"]["topology"]["variables"].as_array().unwrap();
+    assert!(
+        variables.contains(&serde_json::json!({"name": "volumes", "value": value})),
+        "{text}"
+    );
+}
+
+#[test]
 fn names_all_missing_flags_at_once() {
     let site = Inventory {
         folders: Some(vec!["a".into(), "b".into()]),

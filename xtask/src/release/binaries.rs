@@ -124,7 +124,7 @@ pub fn build_products(architecture: Architecture, progress: &Progress) -> Result
 /// Returns the names of the programs of the product.
 pub fn products() -> Vec<&'static str> {
     let mut names = providers::programs(RELEASED);
-    names.push(INSTALLER);
+    names.extend([INSTALLER, providers::NODE_PLUGIN]);
     names
 }
 

@@ -213,8 +213,8 @@ fn write_images(
     let has_backup = pending.iter().any(|pending| *pending.provider == BACKUP);
     let mut additions = Additions::new(options, has_backup, architectures, progress)?;
     let programs = pending.iter().flat_map(|pending| {
-        let images = pending.provider.images.iter();
-        images.map(|(name, _)| (*name, pending.version.as_str()))
+        let images = pending.provider.binaries();
+        images.map(|(name, _)| (name, pending.version.as_str()))
     });
     let mut binaries = Vec::new();
     for &architecture in architectures {
@@ -250,7 +250,7 @@ fn write_images(
             version,
             revision,
         };
-        for &(name, path) in provider.images {
+        for (name, path) in provider.binaries() {
             let images =
                 images::assemble(name, path, &sources.locked(&lock), &additions, &binaries);
             layout(name).write(images, progress)?;

@@ -33,7 +33,11 @@ pub const COMPONENTS: [Component; 6] = [
     },
     Component {
         name: "infra-dcs",
-        crates: &["infra-dcs/controller", "infra-dcs/adapter"],
+        crates: &[
+            "infra-dcs/controller",
+            "infra-dcs/adapter",
+            "infra-dcs/node",
+        ],
         additions: &["xtask/src/release/keepalived.rs"],
         provider: Some(&PROVIDERS[2]),
     },
@@ -120,6 +124,11 @@ impl Component {
                 provider
                     .load_balancer_image
                     .map(|name| image("release.yaml", name)),
+            );
+            places.extend(
+                provider
+                    .node_plugin
+                    .map(|(name, _)| image("release.yaml", name)),
             );
             places.push(Place {
                 file: "docs/upgrade.md".to_owned(),

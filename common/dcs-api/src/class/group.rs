@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::variables::{Variables, Version};
 use crate::identity::Amounts;
+use crate::volumes::Storage;
 
 /// Name of the group of control plane machines.
 pub const CONTROL_PLANE: &str = "control-plane";
@@ -91,15 +92,6 @@ pub struct Group {
     pub values: Map<String, Value>,
     /// Name of the pool that it uses without the variable `pool`.
     pub default_pool: String,
-}
-
-/// Where a disk or a bootstrap ISO is created.
-#[derive(Clone, Copy, Debug)]
-pub enum Storage<'a> {
-    /// A datastore with this name.
-    Datastore(&'a str),
-    /// A datastore cluster with this name.
-    DatastoreCluster(&'a str),
 }
 
 /// A Secret that a variable names.

@@ -8,7 +8,7 @@ use kube::{ResourceExt, core::ObjectMeta};
 use serde::Deserialize;
 use serde_json::Value;
 
-pub use self::group::{CONTROL_PLANE, Group, GroupSpec, Rollout, SecretUse, Storage};
+pub use self::group::{CONTROL_PLANE, Group, GroupSpec, Rollout, SecretUse};
 use crate::{
     DCSClusterSpec, LocalReference,
     cluster::{LoadBalancer, LoadBalancerType},
@@ -19,7 +19,8 @@ use crate::{
 pub const NAME: &str = "basalt-v1";
 
 /// The variables that the class copies to fields of the `DCSCluster`.
-const COPIED: [(&str, &str); 4] = [
+const COPIED: [(&str, &str); 5] = [
+    ("spec.volumes", "volumes"),
     ("spec.controlPlaneLoadBalancer", "controlPlaneEndpoint"),
     ("spec.failureDomains", "failureDomains"),
     ("spec.identityRef.name", "identity"),
@@ -82,6 +83,7 @@ impl Definition {
                 .map(|name| IdentityReference { name }),
             failure_domains: variables.failure_domains.clone(),
             service_addresses: variables.service_addresses.clone(),
+            volumes: variables.volumes.clone(),
             ..DCSClusterSpec::default()
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use kubeadm::api::spec::Format;
 use serde::Deserialize;
 
-use crate::cluster::ComputeClusterReference;
+use crate::{cluster::ComputeClusterReference, volumes::Volumes};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -23,6 +23,7 @@ pub struct Variables {
     pub failure_domains: Vec<ComputeClusterReference>,
     #[serde(default)]
     pub service_addresses: Vec<String>,
+    pub volumes: Option<Volumes>,
     pub kube_proxy: Option<bool>,
     pub versions: Vec<Version>,
     pub placement: Placement,

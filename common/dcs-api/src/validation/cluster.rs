@@ -18,6 +18,9 @@ pub fn cluster(old: Option<&DCSCluster>, new: &DCSCluster) -> ValidationResult {
     let mut errors = cluster_alone(new).of_update(new, old, cluster_alone);
     if let Some(old) = old {
         fixed_when_provisioned(old, new, &mut errors);
+        if let Some(problem) = abandoned_volumes(old, &new.spec) {
+            errors.add("spec.volumes", problem);
+        }
     }
     errors.into_result(
         load_balancer::warning(&new.spec.control_plane_load_balancer)
@@ -33,6 +36,7 @@ fn cluster_alone(new: &DCSCluster) -> Errors {
     name(&new.name_any(), &mut errors);
     cluster_spec(spec, "spec", &mut errors);
     addresses_for_services(spec, &mut errors);
+    volumes(spec, &mut errors);
     if balancer.type_ == LoadBalancerType::Internal && balancer.host.parse::<Ipv4Addr>().is_err() {
         errors.add(
             "spec.controlPlaneLoadBalancer.host",
@@ -63,6 +67,27 @@ pub(super) fn name(name: &str, errors: &mut Errors) {
     if !is_dns_label(name) {
         errors.add("metadata.name", format!("{name:?} {DNS_LABEL}"));
     }
+}
+
+pub(super) fn volumes(spec: &DCSClusterSpec, errors: &mut Errors) {
+    if spec
+        .volumes
+        .as_ref()
+        .is_some_and(|volumes| volumes.storage().next().is_none())
+    {
+        errors.add("spec.volumes", "must list datastores or datastoreClusters");
+    }
+}
+
+/// Describes why the volumes of a stored cluster cannot be switched off.
+pub fn abandoned_volumes(stored: &DCSCluster, new: &DCSClusterSpec) -> Option<String> {
+    let count = stored.status.as_ref()?.volumes?.count;
+    (count > 0 && stored.spec.volumes.is_some() && new.volumes.is_none()).then(|| {
+        format!(
+            "cannot be removed, because {count} volumes could then not follow their pods; delete \
+             them first, or set totalGB to 0"
+        )
+    })
 }
 
 pub(super) fn addresses_for_services(spec: &DCSClusterSpec, errors: &mut Errors) {

@@ -18,7 +18,7 @@ use cluster_api::FieldError;
 use kubeadm::api::{v1beta2::TemplateMeta, validation::validate_metadata};
 use serde::Serialize;
 
-pub use cluster::{cluster, cluster_template};
+pub use cluster::{abandoned_volumes, cluster, cluster_template};
 pub use load_balancer::missing_image;
 pub use machine::{machine, template};
 pub use pool::pool;

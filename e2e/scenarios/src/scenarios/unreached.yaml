@@ -116,6 +116,14 @@ template-remove-finalizer: a template of the published provider
 update-config: an update in place; crashed in its own scenario
 update-infrastructure: an update in place; crashed in its own scenario
 update-machine: an update in place; crashed in its own scenario
+volumes-attach: a cluster with volumes; crashed in the simulation
+volumes-create: a cluster with volumes; crashed in the simulation
+volumes-delete: a cluster with volumes; crashed in the simulation
+volumes-detach: a cluster with volumes; crashed in the simulation
+volumes-grow: a cluster with volumes; crashed in the simulation
+volumes-install: a cluster with volumes; crashed in the simulation
+volumes-mark: a cluster with volumes; crashed in the simulation
+volumes-write: a cluster with volumes; crashed in the simulation
 vrm-adopt-volume: volumes of VMs of old templates
 vrm-change-rule: a rule needs two control plane machines
 vrm-create-volume: the next process waits minutes for the volume; crashed with --soak

@@ -15,8 +15,10 @@ pub mod health_check;
 pub mod infrastructure;
 pub mod keyring;
 pub mod kubeadm;
+pub mod kubeconfig;
 pub mod pods;
 pub mod site;
+pub mod storage;
 pub mod workload;
 
 use std::{sync::Arc, time::Duration};

@@ -4,10 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bootstrap_kubeadm::config::Settings;
-use crypto::pki::{EncryptionAlgorithm, KeyPair};
 use futures::FutureExt;
-use kubeadm::kubeconfig;
-use manager::clock::Clock;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -16,10 +13,10 @@ use crate::{
     faults::RunSize,
     journal::Violation,
     kinds::{CLUSTER, CONFIG_MAP, KUBEADM_CONFIG, MACHINE, SECRET, SIM_CLUSTER, SIM_MACHINE},
-    models::{Model, infrastructure::Infrastructure},
+    models::{infrastructure::Infrastructure, kubeconfig::Kubeconfig},
     random::SeededRandom,
     scenario::Scenario,
-    store::{Store, flag, is_deleting, is_true, items, secret_value, text},
+    store::{Store, flag, is_true, items, text},
     world::World,
 };
 
@@ -230,56 +227,4 @@ fn check_nodes(store: &Store) -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-/// Generates the cluster's kubeconfig, which a control plane provider usually does.
-struct Kubeconfig {
-    store: Store,
-}
-
-impl Model for Kubeconfig {
-    fn step(&mut self) -> Option<Duration> {
-        let name = kubeconfig::secret_name("c");
-        let cluster = self.store.get(CLUSTER, "c")?;
-        let ca = self.store.get(SECRET, "c-ca")?;
-        if self.store.get(SECRET, &name).is_some() || is_deleting(&cluster) {
-            return None;
-        }
-        let part = |key| String::from_utf8(secret_value(&ca, key)).unwrap_or_default();
-        let pair = KeyPair {
-            certificate: part("tls.crt"),
-            key: part("tls.key").into(),
-        };
-        let now = self.store.journal().clock().now();
-        let generated = kubeconfig::generate(
-            "c",
-            "https://10.0.0.1:6443",
-            &pair,
-            EncryptionAlgorithm::EcdsaP256,
-            now,
-        );
-        let Ok(content) = generated else {
-            self.store.journal().report(Violation::new(
-                "certificates",
-                "the cluster's CA cannot sign certificates",
-            ));
-            return None;
-        };
-        let uid = text(&cluster, "/metadata/uid");
-        let owner = json!({
-            "apiVersion": CLUSTER.api_version(),
-            "kind": "Cluster",
-            "name": "c",
-            "uid": uid,
-        });
-        let labels = json!({"cluster.x-k8s.io/cluster-name": "c"});
-        self.store.create(
-            SECRET,
-            json!({
-                "metadata": {"name": name, "ownerReferences": [owner], "labels": labels},
-                "type": "cluster.x-k8s.io/secret", "stringData": {"value": content},
-            }),
-        );
-        None
-    }
 }

@@ -173,6 +173,7 @@ const READS: &[&str] = &[
     "read ",
     "Get",
     "Find",
+    "CheckInventory",
     "Resolve",
     "Watch",
     "OpenSession",

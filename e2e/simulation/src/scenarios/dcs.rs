@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use dcs_controller::{
     Concurrency,
+    controllers::volumes,
     records::ip_claims::{self, IpClaims},
     site::Sites,
 };
@@ -46,7 +47,11 @@ pub(super) const SCENARIO: Scenario = Scenario {
     },
     worlds: 60,
     mistakes: || mistakes::ALL.iter().map(|(name, _)| *name).collect(),
-    effects: || dcs_controller::effects().collect(),
+    effects: || {
+        dcs_controller::effects()
+            .filter(|effect| !volumes::EFFECTS.contains(effect))
+            .collect()
+    },
     run: |world| run(world).boxed(),
 };
 
@@ -121,6 +126,7 @@ pub(super) fn start(world: &mut World) -> Arc<Site> {
             let defaults = dcs_controller::controllers::Defaults {
                 stop_timeout: Duration::from_secs(300),
                 load_balancer_image: None,
+                volume_plugin_image: Some("registry.invalid/plugin".to_owned()),
             };
             dcs_controller::register(manager, &sites, workers, &defaults);
         }),

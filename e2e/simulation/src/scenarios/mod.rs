@@ -7,6 +7,7 @@ mod clusterctl_move;
 mod control_plane;
 mod dcs;
 mod user;
+mod volumes;
 
 pub use self::control_plane::operations::overlaps;
 use crate::scenario::Scenario;
@@ -18,5 +19,6 @@ pub const ALL: &[Scenario] = &[
     control_plane::rotation::SCENARIO,
     control_plane::operations::SCENARIO,
     dcs::SCENARIO,
+    volumes::SCENARIO,
     causes::SCENARIO,
 ];

@@ -608,11 +608,21 @@ pub(super) async fn grow_disk(
     session: &Session,
     request: GrowDiskRequest,
 ) -> Result<Task, MachineError> {
+    let size_mb = request.size_gib.saturating_mul(1024);
+    if request.machine_urn.is_empty() {
+        let urn = &request.volume_urn;
+        let volume = session.check(request.owner.as_ref()).volume(urn).await?;
+        let path = format!("{}/action/expandVol", path_of(urn)?);
+        let body = json!({"size": size_mb});
+        let sent = volume.send(Method::POST, &path, &[], Some(&body));
+        let sent = fault::around("vrm-grow-disk", sent).await;
+        return accept(session, sent, done::LARGE_ENOUGH, urn);
+    }
     let vm = session
         .check(request.owner.as_ref())
         .expansion(&request.machine_urn, &request.volume_urn)
         .await?;
-    let body = json!({"volUrn": request.volume_urn, "size": request.size_gib.saturating_mul(1024)});
+    let body = json!({"volUrn": request.volume_urn, "size": size_mb});
     let sent = vm.act("expandvol", Some(&body));
     match fault::around("vrm-grow-disk", sent).await {
         Err(error) if codes::is(&error, codes::NEEDS_POWER_CYCLE) => Ok(Task {

@@ -50,18 +50,27 @@ fn capabilities(version: &str) -> Vec<Capability> {
 
 pub(super) async fn compute_clusters(
     session: &Session,
-    _: ListComputeClustersRequest,
+    request: ListComputeClustersRequest,
 ) -> Result<ListComputeClustersResponse, MachineError> {
     let listed: wire::UnpagedLists = session
         .vrm
         .get_cached(&format!("{}/clusters", session.site_path), &[])
         .await?;
-    let hosts = hosts(session, &[]).await?;
-    let compute_clusters = listed
+    let all = hosts(session, &[]).await?;
+    let mut compute_clusters: Vec<_> = listed
         .clusters
         .into_iter()
-        .map(|cluster| capacity(cluster, &hosts))
+        .map(|cluster| capacity(cluster, &all))
         .collect();
+    if !request.datastore_urn.is_empty() {
+        let connected = hosts(session, &[("scope", &request.datastore_urn)]).await?;
+        compute_clusters.retain(|cluster| {
+            let own = connected
+                .iter()
+                .filter(|host| host.cluster_urn == cluster.urn);
+            u32::try_from(own.count()) == Ok(cluster.hosts)
+        });
+    }
     Ok(ListComputeClustersResponse { compute_clusters })
 }
 
@@ -142,7 +151,10 @@ async fn resolve_names(
     let mut placement = Placement::default();
     let mut home = String::new();
     let mut home_port_group = None;
-    let template = request.template.unwrap_or_default();
+    let Some(template) = request.template else {
+        placement.compute_cluster_urn = request.compute_cluster.unwrap_or_default().urn;
+        return Ok(placement);
+    };
     match template_of(session, &template.name, &template.urn).await {
         Ok(vm) => {
             home = vm.cluster_urn.clone().unwrap_or_default();

@@ -250,6 +250,7 @@ fn translate(volume: wire::Volume, bound: bool, machine_urns: Vec<String>) -> Vo
         can_have_owner: volume.custom_properties.is_some(),
         usable: volume.status == "USE",
         urn: volume.urn,
+        serial: volume.uuid,
         name: volume.name,
         size_gib: volume.quantity_gb,
         datastore_urn: volume.datastore_urn.unwrap_or_default(),

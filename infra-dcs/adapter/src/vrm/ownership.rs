@@ -5,11 +5,13 @@
 //! [`Permit`], and only a [`Check`] returns one.
 //!
 //! The UID and the management cluster in a mark are not compared, because a move and a restore
-//! change them. Objects without a mark are accepted, and so is every request without an owner.
+//! change them. Every request without an owner is accepted. So are objects without a mark, except
+//! for the volumes of pods.
 
 use dcs_proto::{
     MachineError,
     error::{FOREIGN_MACHINE, FOREIGN_MEDIUM, FOREIGN_VOLUME, Reason},
+    owner::OwnerKind,
     v1::Owner,
 };
 use reqwest::Method;
@@ -241,7 +243,7 @@ impl<'a> Check<'a> {
 
     fn judge(self, vm: &wire::Vm, access: Access) -> Result<(), MachineError> {
         let (Some(owner), Some(mark)) = (self.owner, marks::owner_of_vm(vm)) else {
-            return Ok(());
+            return self.unmarked(FOREIGN_MACHINE, &vm.name);
         };
         if !may_use_vm(owner, &mark) {
             return Err(foreign_vm(vm, &mark, &owner.resource));
@@ -251,6 +253,23 @@ impl<'a> Check<'a> {
         } else {
             Ok(())
         }
+    }
+
+    fn is_for_pods(self) -> bool {
+        matches!(
+            self.owner.map(Owner::kind),
+            Some(OwnerKind::PodVolumes { .. })
+        )
+    }
+
+    /// Judges an object without a mark. Requests for pods come from a workload cluster, so they
+    /// take nothing over.
+    fn unmarked(self, kind: &str, name: &str) -> Result<(), MachineError> {
+        if self.is_for_pods() {
+            let message = format!("{name} has no mark, which volumes for pods need");
+            return Err(MachineError::new(Reason::Conflict, message).about(kind, name));
+        }
+        Ok(())
     }
 
     /// Checks that a volume that was read has no mark of another resource.
@@ -264,7 +283,8 @@ impl<'a> Check<'a> {
                 Err(MachineError::new(Reason::Conflict, message)
                     .about(FOREIGN_VOLUME, &volume.name))
             }
-            _ => Ok(()),
+            Some(_) => Ok(()),
+            None => self.unmarked(FOREIGN_VOLUME, &volume.name),
         }
     }
 
@@ -277,6 +297,24 @@ impl<'a> Check<'a> {
 
     /// Permits the attachment of a volume to a VM.
     pub async fn attachment(
+        self,
+        vm: &str,
+        volume: &str,
+    ) -> Result<Permit<'a, Machine>, MachineError> {
+        if !self.is_for_pods() {
+            return self.vm_with_volume(vm, volume).await;
+        }
+        self.volume(volume).await?;
+        let (permit, found) = self.read_vm(vm, &[]).await?;
+        // The deletion of a stopped VM may have begun, and would take the volume with it.
+        if found.status != "running" {
+            let message = format!("VM {} is {}, not running", found.name, found.status);
+            return Err(MachineError::new(Reason::Busy, message));
+        }
+        Ok(permit)
+    }
+
+    async fn vm_with_volume(
         self,
         vm: &str,
         volume: &str,
@@ -299,7 +337,7 @@ impl<'a> Check<'a> {
         if self.owner.is_some() && self.owner == created_for.as_ref() {
             return self.new_vm(vm).await;
         }
-        self.attachment(vm, volume).await
+        self.vm_with_volume(vm, volume).await
     }
 
     /// Permits the detachment of a volume. A VM would otherwise be deleted with it, so its owner
@@ -314,7 +352,7 @@ impl<'a> Check<'a> {
             return self.vm(vm).await;
         }
         let (permit, found) = self.read_vm(vm, &[]).await?;
-        if marks::owner_of_vm(&found).is_none() {
+        if self.is_for_pods() || marks::owner_of_vm(&found).is_none() {
             self.volume(volume).await?;
         }
         Ok(permit)
@@ -447,7 +485,7 @@ impl<'a> Check<'a> {
     }
 }
 
-/// Whether an owner may use the VM with a mark. A disk of a pool may use the VMs of its cluster.
+/// Whether an owner may use the VM with a mark. A volume may use the VMs of its cluster.
 fn may_use_vm(owner: &Owner, mark: &Owner) -> bool {
     if !is_disk(owner) {
         return mark.resource == owner.resource;
@@ -465,7 +503,7 @@ fn may_use_vm(owner: &Owner, mark: &Owner) -> bool {
 }
 
 fn is_disk(owner: &Owner) -> bool {
-    owner.resource.matches('/').count() > 1
+    owner.kind() != OwnerKind::Object
 }
 
 /// Returns the namespace of an owner. The commands of the adapter have none.

@@ -302,6 +302,7 @@ pub struct Nic {
 #[allow(missing_docs)]
 pub struct Volume {
     pub urn: String,
+    pub uuid: String,
     pub uri: String,
     pub name: String,
     #[serde(rename = "quantityGB")]

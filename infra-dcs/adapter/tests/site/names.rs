@@ -280,7 +280,10 @@ async fn reports_capacity_and_usable_hosts_of_compute_clusters() {
     })
     .await;
     let (service, session) = at(&stub).await;
-    let request = ListComputeClustersRequest { session };
+    let request = ListComputeClustersRequest {
+        session,
+        ..Default::default()
+    };
     let found = seen(service.list_compute_clusters(Request::new(request)).await)
         .unwrap()
         .compute_clusters;

@@ -462,6 +462,43 @@ async fn takes_over_only_on_request_and_no_template() {
 }
 
 #[tokio::test]
+async fn volumes_for_pods_need_both_marks_and_a_running_vm() {
+    const OWN: &str = "ns/DCSCluster/c";
+    let caller = Owner {
+        resource: OWN.into(),
+        ..owner()
+    };
+    let of_sibling = MARK.replace("cluster=ns/c", "cluster=ns/d");
+    for (description, volume_mark, refused) in [
+        ("", OWN, FOREIGN_MACHINE),
+        (&of_sibling, OWN, FOREIGN_MACHINE),
+        (MARK, "", FOREIGN_VOLUME),
+        (MARK, DISK, FOREIGN_VOLUME),
+        (MARK, "ns/DCSCluster/d", FOREIGN_VOLUME),
+    ] {
+        let site = Site {
+            volume_mark,
+            ..Site::described(description)
+        };
+        let mut methods = vec!["AttachVolume", "DetachVolume", "GrowDisk"];
+        if refused == FOREIGN_VOLUME {
+            methods.extend(["CreateVolume", "MarkVolume", "DeleteVolume"]);
+        }
+        for method in methods {
+            let found = site.refusal(method, caller.clone()).await;
+            assert_eq!(found.as_deref(), Some(refused), "{method} {volume_mark}");
+        }
+    }
+    let stopped = Site {
+        volume_mark: OWN,
+        ..Site::default()
+    };
+    assert_eq!(stopped.refusal("DetachVolume", caller.clone()).await, None);
+    let (result, sent) = stopped.call("AttachVolume", Some(caller)).await;
+    assert_eq!((result.unwrap_err().reason, sent.len()), (Reason::Busy, 0));
+}
+
+#[tokio::test]
 async fn only_detaches_a_foreign_volume_from_an_own_vm() {
     let marked = Site {
         volume_mark: "other/pool/10.0.0.7/0",

@@ -243,6 +243,44 @@ spec:
                   the identity or the credentials Secret names the site; if both are set, they must be the
                   same. It cannot be changed once the infrastructure is ready.
                 type: string
+              volumes:
+                description: |-
+                  volumes lets the claims of pods get disks of the site, and installs the node plugin for them
+                  in the workload cluster. It is experimental. A change replaces no machine. It cannot be
+                  removed while such volumes exist.
+                properties:
+                  datastoreClusters:
+                    description: |-
+                      datastoreClusters lists the names of the datastore clusters that volumes may use. They are
+                      tried after `datastores`.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 16
+                    type: array
+                  datastores:
+                    description: |-
+                      datastores lists the names of the datastores that volumes may use. Unless its
+                      `StorageClass` selects one, a volume gets the first that has space and that its node reaches.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 16
+                    type: array
+                  maxVolumes:
+                    description: "maxVolumes limits the number of volumes, up to 1000. Default: 100."
+                    maximum: 1000
+                    minimum: 0
+                    type: integer
+                  totalGB:
+                    description: totalGB limits the sum of their sizes. A lower limit deletes nothing.
+                    minimum: 0
+                    type: integer
+                required:
+                - totalGB
+                type: object
             required:
             - controlPlaneLoadBalancer
             - networkType
@@ -374,6 +412,21 @@ spec:
                   known. It then remains true; later failures are reported in `conditions`. Cluster API's
                   v1beta1 contract reads this field.
                 type: boolean
+              volumes:
+                description: >-
+                  volumes reports the volumes for pods. The condition `VolumesReady` names those
+                  that wait.
+                properties:
+                  count:
+                    description: count is their number.
+                    type: integer
+                  totalGB:
+                    description: totalGB is the sum of their sizes.
+                    type: integer
+                required:
+                - count
+                - totalGB
+                type: object
             type: object
         required:
         - spec

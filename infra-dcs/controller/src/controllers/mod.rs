@@ -1,5 +1,5 @@
 //! The controllers, and what they share. `disks` is the part of the pool controller that manages
-//! persistent volumes.
+//! persistent disks, and `volumes` serves the claims of pods.
 
 pub mod cluster;
 pub mod decision;
@@ -16,6 +16,7 @@ pub mod quota;
 pub mod remediation;
 pub mod secrets;
 pub mod template;
+pub mod volumes;
 
 use std::time::Duration;
 
@@ -29,4 +30,6 @@ pub struct Defaults {
     pub stop_timeout: Duration,
     /// Image of the static pod that serves a virtual address.
     pub load_balancer_image: Option<String>,
+    /// Image of the plugin that mounts the volumes of pods.
+    pub volume_plugin_image: Option<String>,
 }

@@ -18,7 +18,7 @@ use std::net::IpAddr;
 
 use dcs_proto::v1;
 pub use kubeadm::encryption::PATH as ENCRYPTION_PATH;
-pub use node_labels::NodeLabels;
+pub use node_labels::{NodeLabels, ZONE, zone_label};
 use zeroize::Zeroizing;
 
 use crate::api::{

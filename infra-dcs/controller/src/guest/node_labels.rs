@@ -7,7 +7,8 @@ use super::Format;
 
 /// Placeholder for the value of the zone label.
 pub(super) const ZONE_TOKEN: &str = dcs_api::PLACEHOLDERS[2];
-const ZONE: &str = "topology.kubernetes.io/zone";
+/// Label of a node with its compute cluster.
+pub const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";
 /// The default `StorageClass` of the templates creates volumes only on nodes with this label.
 const PERSISTENT: &str = "infrastructure.cluster.x-k8s.io/persistent-disks";
@@ -23,6 +24,18 @@ pub struct NodeLabels {
     pub is_persistent: bool,
 }
 
+/// Returns the value of the zone label. Names that a label cannot have become a hash, so that
+/// they remain different.
+pub fn zone_label(name: &str) -> String {
+    let is_inner = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    let is_trimmed = name.trim_matches(['-', '_', '.']) == name;
+    if name.len() <= 63 && name.chars().all(is_inner) && is_trimmed {
+        return name.to_owned();
+    }
+    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
+    format!("zone-{}", hex::encode(&hash.as_ref()[..4]))
+}
+
 impl NodeLabels {
     /// Returns whether boot data has the placeholder for the zone.
     pub fn are_requested(format: Format, value: &[u8]) -> bool {
@@ -35,17 +48,8 @@ impl NodeLabels {
             .any(|file| contains_token(&file.text, ZONE_TOKEN))
     }
 
-    /// Returns the value of the zone label. Names that a label cannot have become a hash, so that
-    /// they remain different.
     pub(super) fn zone_value(&self) -> String {
-        let name = &self.zone;
-        let is_inner = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
-        let is_trimmed = name.trim_matches(['-', '_', '.']) == name;
-        if name.len() <= 63 && name.chars().all(is_inner) && is_trimmed {
-            return name.clone();
-        }
-        let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
-        format!("zone-{}", hex::encode(&hash.as_ref()[..4]))
+        zone_label(&self.zone)
     }
 
     /// Adds the other labels beside the zone in a configuration of kubeadm, except those that the

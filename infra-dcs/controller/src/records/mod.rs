@@ -13,3 +13,4 @@ pub mod requests;
 pub mod restart;
 pub mod rules;
 pub mod unwritten;
+pub mod volumes;

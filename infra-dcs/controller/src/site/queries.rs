@@ -163,9 +163,20 @@ impl Site {
 
     /// Returns the compute clusters of the site.
     pub async fn compute_clusters(&self) -> Result<Vec<v1::ComputeCluster>, MachineError> {
+        self.compute_clusters_reaching("").await
+    }
+
+    /// Returns the compute clusters whose hosts all reach the datastore with this URN.
+    pub async fn compute_clusters_reaching(
+        &self,
+        datastore: &str,
+    ) -> Result<Vec<v1::ComputeCluster>, MachineError> {
         let listed = self.call(|mut client, session| async move {
             client
-                .list_compute_clusters(v1::ListComputeClustersRequest { session })
+                .list_compute_clusters(v1::ListComputeClustersRequest {
+                    session,
+                    datastore_urn: datastore.to_owned(),
+                })
                 .await
         });
         Ok(listed.await?.compute_clusters)

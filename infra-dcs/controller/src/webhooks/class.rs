@@ -8,13 +8,14 @@ use dcs_api::{
     class::{Definition, in_terms_of_variables},
     limits::LimitCheck,
     validation::{
-        ValidationResult,
+        ValidationResult, abandoned_volumes,
         class::{added, hidden_disk, variables},
     },
+    volumes::Volumes,
 };
 use manager::{
     ObjectKey,
-    webhook::{Operation, Request},
+    webhook::{FieldError, Operation, Request},
 };
 
 use super::{doubts_about_endpoint, related_to_cluster};
@@ -34,6 +35,16 @@ pub(super) fn admit(
     let old = Definition::read(&request.old);
     let mut warnings = variables(old.as_ref(), &new)?;
 
+    let had_volumes = |old: &Definition| old.control_plane().variables.volumes.is_some();
+    if old.as_ref().is_some_and(had_volumes)
+        && let Some(stored) = caches.infras.get(&ObjectKey::of(&new.cluster))
+        && let Some(problem) = abandoned_volumes(&stored, &new.infrastructure())
+    {
+        return Err(vec![FieldError::new(
+            "spec.topology.variables[volumes]",
+            problem,
+        )]);
+    }
     let before = old.as_ref().map(|old| infrastructure(caches, old));
     let conflicts = |definition: &Definition| {
         let infra = infrastructure(caches, definition);
@@ -81,6 +92,9 @@ fn exceeded_limits(caches: &Caches, infra: &DCSCluster, definition: &Definition)
     };
     for group in &definition.groups {
         limits.group(group);
+    }
+    for storage in infra.spec.volumes.iter().flat_map(Volumes::storage) {
+        limits.storage(&in_terms_of_variables("spec.volumes"), storage);
     }
     limits.take().iter().map(ToString::to_string).collect()
 }

@@ -138,6 +138,7 @@ impl World {
         let defaults = Defaults {
             stop_timeout: Duration::from_secs(300),
             load_balancer_image,
+            volume_plugin_image: None,
         };
         register(&mut manager, &in_process(&self.site), workers, &defaults);
         let webhooks = manager.served_webhooks();

@@ -72,7 +72,9 @@ impl Findings {
 fn alone(definition: &Definition) -> Findings {
     let mut found = Findings::default();
     cluster::name(&definition.cluster.name_any(), &mut found.errors);
-    cluster::addresses_for_services(&definition.infrastructure(), &mut found.errors);
+    let infrastructure = definition.infrastructure();
+    cluster::addresses_for_services(&infrastructure, &mut found.errors);
+    cluster::volumes(&infrastructure, &mut found.errors);
     for FieldError { field, message } in &mut found.errors.0 {
         *field = in_terms_of_variables(field);
         *message = in_terms_of_variables(message);

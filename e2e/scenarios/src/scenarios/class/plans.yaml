@@ -141,6 +141,8 @@
 - {variables: {registry: {name: 127.0.0.1, loginSecret: nope}}, blocked: Secret}
 - {variables: {serviceAddresses: [10.0.1.21]}, warned: "variables[serviceAddresses].value: 10.0.1.21 is taken by"}
 ---
+- {variables: {volumes: {datastores: [ds-san-3], totalGB: 2000000}}, shows: ['"totalGB":2000000']}
+- {variables: {volumes: {datastores: null}}, refused: "variables[volumes].value: must list datastores"}
 - {variables: {kubeProxy: false}, refused: "kubeProxy: cannot be changed"}
 - {variables: {certSANs: ["https://a"]}, refused: without a scheme or port}
 - {variables: {serviceAddresses: [10.0.1.41-10.0.1.40]}, refused: "variables[serviceAddresses].value[0]"}

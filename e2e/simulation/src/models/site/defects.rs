@@ -39,6 +39,8 @@ pub enum Defect {
     Denies(&'static str),
     /// The site has no custom properties, so volumes have no marks.
     KeepsNoVolumeMarks,
+    /// Only stopped VMs release a disk.
+    NoHotUnplug,
 }
 
 impl Site {

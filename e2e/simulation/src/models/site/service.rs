@@ -160,6 +160,7 @@ impl MachineService for Service {
         self.check(&request.into_inner().session)?;
         let usable_hosts = if self.site.has(Defect::NoHosts) { 0 } else { 3 };
         let cluster = v1::ComputeCluster {
+            urn: "urn:clusters:1".to_owned(),
             name: COMPUTE_CLUSTER.to_owned(),
             hosts: 3,
             usable_hosts,
@@ -354,10 +355,14 @@ impl MachineService for Service {
             request.owner.as_ref(),
             &[&request.machine_urn, &request.volume_urn],
         )?;
-        state.idle_vm(
-            &request.machine_urn,
-            &[PowerState::Stopped, PowerState::Running],
-        )?;
+        if !request.machine_urn.is_empty() {
+            state.idle_vm(
+                &request.machine_urn,
+                &[PowerState::Stopped, PowerState::Running],
+            )?;
+        } else if state.volume(&request.volume_urn)?.bound {
+            return Err(MachineError::new(Reason::Conflict, "the volume is attached").into());
+        }
         let vm = request.machine_urn.clone();
         let operation = Operation::GrowDisk {
             vm,

@@ -4,6 +4,7 @@ use dcs_controller::{api::POOL_FINALIZER, records::ip_claims};
 use dcs_proto::{
     MachineError,
     error::Reason,
+    owner::OwnerKind,
     v1::{self, PowerState},
 };
 use serde_json::Value;
@@ -11,9 +12,21 @@ use serde_json::Value;
 use super::{Answer, Defect, Operation, Site, State, finished};
 use crate::{
     journal::Violation,
-    kinds::DCS_POOL,
-    store::{items, text},
+    kinds::{ATTACHMENT, DCS_POOL},
+    store::{is_deleting, items, text},
 };
+
+fn is_for_pods(owner: Option<&v1::Owner>) -> bool {
+    matches!(
+        owner.map(v1::Owner::kind),
+        Some(OwnerKind::PodVolumes { .. })
+    )
+}
+
+/// Pools wait for their own tasks. Pods share their VM, and tell a busy one from a refusal.
+fn busy(error: MachineError) -> MachineError {
+    MachineError::new(Reason::Busy, error.message).with_code("10300421")
+}
 
 impl Site {
     pub(super) fn create_volume(&self, request: v1::CreateVolumeRequest, fails: bool) -> v1::Task {
@@ -25,15 +38,18 @@ impl Site {
         {
             return finished(&known.urn);
         }
-        self.check_finalizer(
-            DCS_POOL,
-            request.owner.as_ref(),
-            POOL_FINALIZER,
-            &format!("volume {}", request.name),
-        );
+        if !is_for_pods(request.owner.as_ref()) {
+            self.check_finalizer(
+                DCS_POOL,
+                request.owner.as_ref(),
+                POOL_FINALIZER,
+                &format!("volume {}", request.name),
+            );
+        }
         let urn = format!("urn:volumes:{}", state.new_number());
         let volume = v1::Volume {
             urn: urn.clone(),
+            serial: urn.clone(),
             name: request.name,
             size_gib: request.size_gib,
             datastore_urn: request.datastore_urn,
@@ -68,6 +84,11 @@ impl Site {
                 "the volume is attached",
             ));
         }
+        if is_for_pods(request.owner.as_ref()) {
+            state
+                .idle_vm(&request.machine_urn, &[PowerState::Running])
+                .map_err(busy)?;
+        }
         state.idle_vm(
             &request.machine_urn,
             &[PowerState::Stopped, PowerState::Running],
@@ -99,12 +120,43 @@ impl Site {
         {
             return Ok(finished(&request.machine_urn));
         }
-        state.idle_vm(&request.machine_urn, &[PowerState::Stopped])?;
+        if is_for_pods(request.owner.as_ref()) {
+            self.check_unplug(state, request)?;
+        } else {
+            state.idle_vm(&request.machine_urn, &[PowerState::Stopped])?;
+        }
         let operation = Operation::DetachVolume {
             volume: request.volume_urn.clone(),
             vm: request.machine_urn.clone(),
         };
         Ok(self.start_task(state, &request.machine_urn, operation, fails))
+    }
+
+    /// A volume is not taken from a Node that was told that it has it.
+    fn check_unplug(&self, state: &State, request: &v1::DetachVolumeRequest) -> Answer<()> {
+        let vm = state
+            .idle_vm(
+                &request.machine_urn,
+                &[PowerState::Stopped, PowerState::Running],
+            )
+            .map_err(busy)?;
+        if vm.state() == PowerState::Running && self.has(Defect::NoHotUnplug) {
+            return Err(MachineError::new(Reason::Unsupported, "stop the VM").with_code("10300569"));
+        }
+        let name = &state.volume(&request.volume_urn)?.name;
+        for attachment in self.workload.store().within("").list(ATTACHMENT) {
+            if name.ends_with(text(&attachment, "/spec/source/persistentVolumeName"))
+                && attachment["spec"]["nodeName"] == vm.name
+                && attachment["status"]["attached"] == true
+                && !is_deleting(&attachment)
+            {
+                self.report(
+                    "safe volumes",
+                    format!("{name} is detached while {} uses it", vm.name),
+                );
+            }
+        }
+        Ok(())
     }
 
     /// A volume is not deleted while it is attached or its pool entry is claimed.
@@ -183,7 +235,18 @@ impl State {
                 volume.name.starts_with(&request.name_prefix)
             }
         };
-        self.volumes.values().filter(matches).cloned().collect()
+        let mut found: Vec<_> = self.volumes.values().filter(matches).cloned().collect();
+        for volume in &mut found {
+            volume.usable &= !self.tasks.values().any(|task| {
+                task.is_running()
+                    && is_for_pods(volume.owner.as_ref())
+                    && matches!(&task.operation, Operation::GrowDisk { volume: urn, .. } | Operation::DeleteVolume(urn) if *urn == volume.urn)
+            });
+            if !request.name_prefix.is_empty() && is_for_pods(volume.owner.as_ref()) {
+                volume.machine_urns.clear();
+            }
+        }
+        found
     }
 
     /// Applies the operation of a volume's task that has ended.
@@ -217,7 +280,11 @@ impl State {
                     datastore_urn: volume.datastore_urn.clone(),
                     independent: true,
                     bus: bus.clone(),
-                    serial: String::new(),
+                    serial: if is_for_pods(volume.owner.as_ref()) {
+                        volume.serial.clone()
+                    } else {
+                        String::new()
+                    },
                 });
             }
             Operation::DetachVolume { volume, vm } if succeeds => {

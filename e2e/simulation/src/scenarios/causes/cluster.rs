@@ -22,6 +22,7 @@ use crate::{
         site::{COMPUTE_CLUSTER, Defect},
     },
     scenarios::dcs,
+    scenarios::volumes,
 };
 
 const PUT_RULE: &str = "PutExclusionRule";
@@ -53,6 +54,21 @@ pub(super) const CASES: &[Case] = &[
             true
         },
         |story, _| story.restore_secret("missing"),
+    ),
+    Case::running(
+        DCS_CLUSTER,
+        "VolumesWaiting",
+        |story| {
+            volumes::start(story.user.world, &story.site, 1).create_claim("data", 2, "m-0");
+            true
+        },
+        |story, _| {
+            story.edit(
+                DCS_CLUSTER,
+                "c",
+                json!({"volumes": {"datastores": ["ds"], "totalGB": 2}}),
+            )
+        },
     ),
     Case::running(
         DCS_CLUSTER,

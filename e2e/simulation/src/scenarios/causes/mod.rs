@@ -152,6 +152,7 @@ fn first_cause(world: &World, case: &Case) -> Result<Problem, Violation> {
         .blockers
         .first()
         .filter(|_| explanation.state == State::Blocked)
+        .or(explanation.volumes.as_ref())
     {
         Some(first) if first.object.kind == case.kind.kind && first.reason == case.reason => {
             Ok(Problem {

@@ -267,6 +267,7 @@ pub(super) fn status(
         conditions.push(summary);
     }
     conditions.extend(stalled);
+    conditions.extend(context.volumes.condition.clone());
     conditions.push(paused::condition(
         context.cluster.as_deref(),
         &context.infra.metadata,
@@ -285,6 +286,7 @@ pub(super) fn status(
         }),
         observed_generation: context.infra.metadata.generation,
         ready: Some(ready),
+        volumes: context.volumes.usage,
     }
 }
 

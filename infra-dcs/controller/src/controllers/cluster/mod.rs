@@ -37,7 +37,10 @@ use crate::{
         STATUS_DELAY, disks, infra::is_external, management::ManagementCluster,
         secrets::ProtectedSecrets,
     },
-    records::rules::{Role, current_status},
+    records::{
+        rules::{Role, current_status},
+        volumes::VolumeReport,
+    },
     site::{Site, Sites},
 };
 
@@ -69,6 +72,7 @@ struct ClusterContext {
     infra: Arc<DCSCluster>,
     cluster: Option<Arc<Cluster>>,
     machines: Vec<Arc<DCSMachine>>,
+    volumes: VolumeReport,
 }
 
 impl ClusterContext {

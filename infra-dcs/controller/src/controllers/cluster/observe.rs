@@ -38,6 +38,7 @@ impl ClusterReconciler {
             .unwrap_or_default();
         machines.retain(|machine| !machine.is_stray());
         ClusterContext {
+            volumes: self.caches.volume_reports.of(&infra),
             key,
             infra,
             cluster,

@@ -3,7 +3,7 @@
 use cluster_api::labels;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::ResourceExt;
-use manager::{Manager, ObjectKey};
+use manager::{Enqueuer, Manager, ObjectKey};
 
 use super::{ClusterReconciler, rule};
 use crate::{
@@ -19,7 +19,7 @@ pub fn register(
     caches: &Caches,
     reconciler: ClusterReconciler,
     workers: usize,
-) {
+) -> Enqueuer {
     let known = caches.clone();
     let site_of = move |key: &ObjectKey| {
         known
@@ -33,7 +33,8 @@ pub fn register(
         .watches(&caches.identities.objects, caches.mapping(map_identity))
         .watches(&caches.identities.namespaces, caches.mapping(map_namespace))
         .watches(&caches.machines, caches.mapping(map_machine))
-        .watches(&caches.pools, caches.mapping(map_pool));
+        .watches(&caches.pools, caches.mapping(map_pool))
+        .enqueuer()
 }
 
 /// Maps an identity to the `DCSCluster`s that name it when it was created, changed or deleted.

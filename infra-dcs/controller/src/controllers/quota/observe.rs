@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use dcs_proto::owner;
 use kube::ResourceExt;
 use manager::ObjectKey;
 
@@ -117,6 +118,11 @@ impl Usage {
                         .insert(key.resource(&pool), size_of_volume(record.size));
                 }
             }
+        }
+        if let Some(volumes) = caches.volume_reports.of(infra).usage {
+            let resource = owner::pod_volumes(&cluster.namespace, &infra.name_any());
+            self.sizes
+                .insert(resource, size_of_volume(volumes.total_gb));
         }
         for pool in caches.pools_retaining_vms_of(cluster) {
             for claim in ip_claims::from_pool(&pool).into_values() {

@@ -24,6 +24,9 @@
           {{- with .serviceAddresses }}
           serviceAddresses: {{ toJson . }}
           {{- end }}
+          {{- with .volumes }}
+          volumes: {{ toJson . }}
+          {{- end }}
 - name: vms
   definitions:
   - selector:

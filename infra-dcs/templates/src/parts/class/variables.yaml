@@ -222,6 +222,26 @@
         x-kubernetes-validations:
         - rule: isIP(self) || isCIDR(self) || isIP(self.find('^[^- ]*')) && isIP(self.find('[^- ]*$'))
           message: must be an IP address, a range such as 10.0.1.100-10.0.1.119, or a subnet such as 10.0.1.128/28
+- name: volumes
+  required: false
+  schema:
+    openAPIV3Schema:
+      type: object
+      description: Lets PersistentVolumeClaims get disks of the site. Experimental.
+      required: [totalGB]
+      properties:
+        datastores:
+          type: array
+          description: Datastores that volumes may use. Each gets the first that has space and that its node reaches.
+          maxItems: 16
+          items: {type: string, minLength: 1, maxLength: 256}
+        datastoreClusters:
+          type: array
+          description: Datastore clusters that volumes may use, after the datastores.
+          maxItems: 16
+          items: {type: string, minLength: 1, maxLength: 256}
+        totalGB: {type: integer, minimum: 0, description: Limit of the sum of their sizes.}
+        maxVolumes: {type: integer, minimum: 0, maximum: 1000, description: Limit of their number. Without it the limit is 100.}
 - name: boot
   required: false
   schema:
