@@ -4,9 +4,9 @@ use std::path::Path;
 
 use anyhow::Result;
 use serde_json::json;
-use xtask::{command, progress::Progress, toolchain};
+use xtask::{command, progress::Progress, providers::NODE_PLUGIN, toolchain};
 
-use crate::environment::{Build, Prepared};
+use crate::environment::{self, Build, Prepared};
 
 /// The name of each image, and the path of the program in upstream's image.
 const IMAGES: [(&str, &str); 4] = [
@@ -59,6 +59,21 @@ pub fn prepare_management(prepared: &Prepared, progress: &Progress) -> Result<()
         NOT_ROOT,
         &core,
     )
+}
+
+/// Does the same for the node plugin, and for a pod that writes to a volume.
+pub fn prepare_volumes(prepared: &Prepared, progress: &Progress) -> Result<()> {
+    environment::build_products("node plugin", &[NODE_PLUGIN], Build::Debug, progress)?;
+    let plugin = environment::binaries(Build::Debug).join(NODE_PLUGIN);
+    let config = format!(
+        "--config={}",
+        json!({"Entrypoint": [plugin], "User": NOT_ROOT})
+    );
+    let mut add = prepared.add_image(NODE_PLUGIN);
+    command::output(add.args([&config, "--root=/", "--program"]).arg(plugin))?;
+    let programs =
+        ["sh", "cat", "dd", "sleep", "sync", "wc"].map(|name| format!("--program=/bin/{name}"));
+    command::output(prepared.add_image("records").args(programs)).map(drop)
 }
 
 /// Adds an image with one program. The entry point begins with its path there.

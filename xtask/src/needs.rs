@@ -24,6 +24,8 @@ pub enum Need {
     Flux,
     /// The images of the optional add-ons of the cluster templates.
     AddOns,
+    /// The image of the node plugin for volumes, and one that writes to them.
+    Volumes,
     /// Cluster API's in-memory provider.
     InMemoryProvider,
     /// Cluster API's end-to-end specs.

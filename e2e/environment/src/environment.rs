@@ -253,7 +253,8 @@ impl Environment {
         };
         Self::start(
             &name,
-            Network::new(self.network.guests)?,
+            // The guests and their bridge belong to this environment.
+            Network::new(Guests::Memory)?,
             &self.inputs,
             &setup,
             progress,

@@ -66,6 +66,7 @@ mod upgrade;
 mod upstream;
 mod user;
 mod virtual_address;
+mod volumes;
 mod workload;
 
 pub use self::{options::Options, runner::run, selection::names};

@@ -24,7 +24,7 @@ use xtask::{fleet::name, progress::Progress};
 
 use super::{
     hardening, image_contents, kubernetes_tests, network_policy, nfs, outages::in_portal,
-    pod_network, seeds,
+    pod_network, seeds, volumes,
 };
 use crate::invariants;
 
@@ -104,15 +104,17 @@ enum Case {
     PowerCut,
     Replacement,
     Nfs,
+    Volumes,
     Workloads,
 }
 
-const CASES: [Case; 6] = [
+const CASES: [Case; 7] = [
     Case::Expansion,
     Case::Reboot,
     Case::PowerCut,
     Case::Replacement,
     Case::Nfs,
+    Case::Volumes,
     // This follows the checks of the image, because its add-on is pulled and has `kube-` in its
     // name, like the images of kubeadm.
     Case::Workloads,
@@ -183,6 +185,7 @@ pub async fn node_image(
                 );
             }
             Case::Nfs => nfs::check(environment, shape, &worker, TIMEOUT / 4, progress).await?,
+            Case::Volumes => volumes::move_off_worker(environment, shape).await?,
             Case::Workloads => {
                 steps::select_add_on(environment, shape, "network-policies").await?;
                 network_policy::check(environment, shape, nodes, TIMEOUT / 4, progress).await?;

@@ -11,7 +11,7 @@ use super::{
     scenario::{Cluster, Endpoint, Scenario, Variant, When},
     self_hosted, site_differences, takeover, teams, upgrade,
     upstream::{self, Spec},
-    virtual_address,
+    virtual_address, volumes,
 };
 
 /// Calls an `async fn(&mut Environment, &Shape, &Progress)` with the only cluster of a scenario.
@@ -443,6 +443,7 @@ pub const SCENARIOS: &[Scenario] = &[
             Need::KubernetesTests,
             Need::NfsServer,
             Need::NodeImage,
+            Need::Volumes,
         ])],
         function: one_cluster!(qemu::node_image),
     },
@@ -870,6 +871,40 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::KubernetesTests])],
         function: one_cluster!(kubernetes_tests::run),
+    },
+    Scenario {
+        name: "volumes: Kubernetes' storage tests pass",
+        clusters: &[Cluster {
+            index: 64,
+            control_plane: 1,
+            workers: 2,
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Volumes, Need::KubernetesTests])],
+        function: one_cluster!(volumes::suite::run),
+    },
+    Scenario {
+        name: "volumes: no acknowledged record is lost",
+        clusters: &[Cluster {
+            index: 65,
+            control_plane: 1,
+            workers: 2,
+            namespace: "volumes",
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Volumes, Need::Backup])],
+        function: one_cluster!(volumes::life::run),
+    },
+    Scenario {
+        name: "volumes: the cost of 20 and of 200 claims",
+        clusters: &[Cluster {
+            index: 67,
+            control_plane: 1,
+            workers: 1,
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::memory(When::Soak)],
+        function: one_cluster!(volumes::cost::run),
     },
     Scenario {
         name: "recovery with crashes: two rollbacks from S3, and a repair",

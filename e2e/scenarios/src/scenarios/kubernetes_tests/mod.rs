@@ -2,7 +2,7 @@
 //! run.
 
 mod results;
-mod suite;
+pub mod suite;
 
 use std::{collections::BTreeMap, env, fs, path::PathBuf};
 
@@ -187,7 +187,7 @@ impl Group {
 fn failures(outcomes: &BTreeMap<String, Outcome>) -> Vec<String> {
     let failures = outcomes.iter().filter_map(|(test, outcome)| match outcome {
         Outcome::Passed => None,
-        Outcome::Failed(message) => Some(format!("{test}: {message}")),
+        Outcome::Failed(message) | Outcome::Skipped(message) => Some(format!("{test}: {message}")),
     });
     failures.collect()
 }

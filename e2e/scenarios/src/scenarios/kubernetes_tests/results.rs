@@ -66,7 +66,7 @@ impl Results {
             let attempts = self.attempts.get(*test).map_or(&[][..], Vec::as_slice);
             match attempts {
                 [] => not_run += 1,
-                [.., Outcome::Failed(message)] => {
+                [.., Outcome::Failed(message) | Outcome::Skipped(message)] => {
                     failed += 1;
                     lines.push(format!("failed    {test}: {message}"));
                 }

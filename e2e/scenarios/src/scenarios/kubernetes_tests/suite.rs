@@ -22,6 +22,8 @@ pub enum Outcome {
     Passed,
     /// With the start of the message.
     Failed(String),
+    /// The test has skipped itself for this reason.
+    Skipped(String),
 }
 
 /// The test program, and the cluster that it tests.
@@ -89,38 +91,12 @@ impl Suite {
         tests: &[&str],
         processes: usize,
     ) -> Result<BTreeMap<String, Outcome>> {
-        let report = self.logs.join(format!("{part}.jsonl"));
         let patterns: Vec<_> = tests.iter().map(|name| regex::escape(name)).collect();
-        let path = env::join_paths([self.toolchain.clone(), "/usr/bin".into(), "/bin".into()])?;
-        let mut ginkgo = Command::new(self.programs.join("ginkgo"));
-        // The user's variables could name a proxy, other images or another cluster.
-        ginkgo
-            .env_clear()
-            .env("PATH", path)
-            .env("HOME", &self.logs)
-            .env("GOGC", "200");
-        ginkgo
-            .args(["-v", "--no-color", "--silence-skips"])
-            .arg(format!("--procs={}", processes.min(tests.len())))
-            .arg(format!(
-                "--focus=^Kubernetes e2e suite ({})$",
-                patterns.join("|")
-            ))
-            .arg(self.programs.join("e2e.test"))
-            .args(["--", "--provider=skeleton"])
-            .arg(format!("--kubeconfig={}", self.kubeconfig.display()))
-            .arg(format!("--spec-dump={}", report.display()));
-        let ended = Process::start(part, &mut ginkgo, &self.logs)?
-            .finish(TIMEOUT)
-            .await;
-        let outcomes = read_report(&fs::read_to_string(&report).unwrap_or_default())?;
-        if tests
-            .iter()
-            .all(|test| !matches!(outcomes.get(*test), Some(Outcome::Failed(_))))
-        {
-            // The program has failed before or after the tests, if at all.
-            ended?;
-        }
+        let selection = [
+            format!("--procs={}", processes.min(tests.len())),
+            format!("--focus=^Kubernetes e2e suite ({})$", patterns.join("|")),
+        ];
+        let outcomes = self.run_selected(part, &selection, &[]).await?;
         let outcome = |test: &str| {
             outcomes
                 .get(test)
@@ -132,6 +108,44 @@ impl Suite {
             .map(|&test| (test.to_owned(), outcome(test)))
             .collect())
     }
+
+    /// Runs the tests that flags of Ginkgo select. `flags` are those of the test program.
+    pub async fn run_selected(
+        &self,
+        part: &str,
+        selection: &[String],
+        flags: &[String],
+    ) -> Result<BTreeMap<String, Outcome>> {
+        let report = self.logs.join(format!("{part}.jsonl"));
+        let path = env::join_paths([self.toolchain.clone(), "/usr/bin".into(), "/bin".into()])?;
+        let mut ginkgo = Command::new(self.programs.join("ginkgo"));
+        // The user's variables could name a proxy, other images or another cluster.
+        ginkgo
+            .env_clear()
+            .env("PATH", path)
+            .env("HOME", &self.logs)
+            .env("GOGC", "200");
+        ginkgo
+            .args(["-v", "--no-color", "--silence-skips"])
+            .args(selection)
+            .arg(self.programs.join("e2e.test"))
+            .args(["--", "--provider=skeleton"])
+            .args(flags)
+            .arg(format!("--kubeconfig={}", self.kubeconfig.display()))
+            .arg(format!("--spec-dump={}", report.display()));
+        let ended = Process::start(part, &mut ginkgo, &self.logs)?
+            .finish(TIMEOUT)
+            .await;
+        let outcomes = read_report(&fs::read_to_string(&report).unwrap_or_default())?;
+        if outcomes
+            .values()
+            .all(|outcome| !matches!(outcome, Outcome::Failed(_)))
+        {
+            // The program has failed before or after the tests, if at all.
+            ended?;
+        }
+        Ok(outcomes)
+    }
 }
 
 /// Returns the outcomes in a report. The thousands of tests that were not selected have none.
@@ -139,7 +153,12 @@ fn read_report(text: &str) -> Result<BTreeMap<String, Outcome>> {
     let mut outcomes = BTreeMap::new();
     for line in text.lines() {
         let report: Report = serde_json::from_str(line).context("cannot read Ginkgo's report")?;
+        // The preparation of the suite is no test. Its failure ends the program.
+        if report.container_hierarchy_texts.is_none() {
+            continue;
+        }
         let outcome = match report.failure {
+            Some(failure) if report.state == "skipped" => Outcome::Skipped(failure.message),
             Some(failure) => {
                 let words: Vec<_> = failure.message.split_whitespace().take(40).collect();
                 Outcome::Failed(format!("{}: {}", report.state, words.join(" ")))
@@ -161,13 +180,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_that_skips_itself_has_failed() {
+    fn a_test_that_skips_itself_has_not_passed() {
         let report = r#"{"ContainerHierarchyTexts":["DNS"],"LeafNodeText":"a","State":"passed"}
             {"ContainerHierarchyTexts":["DNS"],"LeafNodeText":"b","State":"skipped","Failure":{"Message":"one\n node"}}
             {"ContainerHierarchyTexts":["DNS"],"LeafNodeText":"c","State":"skipped"}"#;
         let expected = [
             ("DNS a".into(), Outcome::Passed),
-            ("DNS b".into(), Outcome::Failed("skipped: one node".into())),
+            ("DNS b".into(), Outcome::Skipped("one\n node".into())),
         ];
         assert_eq!(read_report(report).unwrap(), BTreeMap::from(expected));
     }

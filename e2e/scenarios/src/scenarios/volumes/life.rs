@@ -1,0 +1,219 @@
+//! A pod keeps its records through all that happens to its cluster.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps, wait};
+use kube::ResourceExt;
+use reqwest::Method;
+use serde_json::json;
+use xtask::{fleet::Managers, progress::Progress};
+
+use super::{TIMEOUT, finish, kubectl, records::Records, switch_on};
+use crate::scenarios::{
+    nodes,
+    outages::{in_portal, why},
+    seeds,
+    user::User,
+};
+
+#[derive(Debug)]
+enum Case {
+    Drain,
+    WrongClaim,
+    Expansion,
+    Move,
+    Restore,
+    /// The site cannot detach from a running VM.
+    Rollout,
+    PowerCut,
+    DeadWorker,
+}
+
+const CASES: [Case; 8] = [
+    Case::Drain,
+    Case::WrongClaim,
+    Case::Expansion,
+    Case::Move,
+    Case::Restore,
+    Case::Rollout,
+    Case::PowerCut,
+    Case::DeadWorker,
+];
+
+pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+    steps::create(environment, shape, progress).await?;
+    let before = machines(environment, shape).await?;
+    switch_on(environment, shape).await?;
+    let mut records = Records::start(environment, shape).await?;
+    ensure!(
+        machines(environment, shape).await? == before,
+        "a machine was replaced"
+    );
+    let user = User::new(environment, shape, progress)?;
+    for case in seeds::cases(&CASES)? {
+        let stage = progress.stage(format!("BASALT_CASE={case:?}"));
+        match case {
+            Case::Drain => records.drain(environment).await?,
+            Case::WrongClaim => claim_too_much(environment, shape, progress).await?,
+            Case::Expansion => records.expand(environment, "xfs").await?,
+            Case::Move => drain_after_move(environment, &user, &mut records, progress).await?,
+            Case::Restore => restore(environment, &user, &mut records).await?,
+            Case::Rollout => {
+                set_hot_unplug(environment, false).await?;
+                let result = roll_out(environment, &user).await;
+                set_hot_unplug(environment, true).await.and(result)?;
+            }
+            Case::PowerCut => {
+                let names = nodes::names(environment, shape).await?;
+                in_portal(environment, "power-off", &names).await?;
+                in_portal(environment, "power-on", &names).await?;
+            }
+            Case::DeadWorker => lose_worker(environment, &user, &records.node).await?,
+        }
+        records.check(environment).await?;
+        stage.done(format!("{} records, on {}", records.count(), records.node));
+    }
+    let remove = json!([{"op": "remove", "path": "/spec/topology/variables/0"}]);
+    let refusal = steps::patch_cluster(environment, shape, &remove)
+        .await
+        .err();
+    ensure!(
+        format!("{refusal:?}").contains("because 3 volumes"),
+        "the variable was not kept: {refusal:?}"
+    );
+    steps::available(environment, shape, progress).await?;
+    records.delete(environment).await?;
+    finish(environment, shape, progress).await
+}
+
+async fn machines(environment: &Environment, shape: &Shape) -> Result<BTreeSet<String>> {
+    Ok(steps::machines(environment, shape)
+        .await?
+        .iter()
+        .map(ResourceExt::name_any)
+        .collect())
+}
+
+/// Both the user and the owner of the cluster learn the cause.
+async fn claim_too_much(
+    environment: &Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    const CURE: &str = "raise volumes.totalGB";
+    let claim = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "large"},
+        "spec": {
+            "storageClassName": "ext4",
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "1Ti"}},
+        },
+    });
+    Kubectl::new(environment, shape)
+        .await?
+        .run(
+            &["create", "--filename=-"],
+            Some(claim.to_string().as_bytes()),
+        )
+        .await?;
+    why(environment, shape, progress, |text| text.contains(CURE)).await?;
+    let described = kubectl(environment, shape, "describe pvc large").await?;
+    ensure!(described.contains(CURE), "{described}");
+    kubectl(environment, shape, "delete pvc large")
+        .await
+        .map(drop)
+}
+
+async fn drain_after_move(
+    environment: &mut Environment,
+    user: &User<'_>,
+    records: &mut Records<'_>,
+    progress: &Progress,
+) -> Result<()> {
+    let move_to = |other: &Environment| {
+        let kubeconfig = other.management.kubeconfig.display();
+        format!("clusterctl move --config ../releases/clusterctl.yaml --to-kubeconfig {kubeconfig}")
+    };
+    let mut target = environment
+        .start_another("target", Managers::Basalt, progress)
+        .await?;
+    let result = async {
+        user.run(environment, &move_to(&target)).await?;
+        records.drain(&target).await?;
+        steps::available(&mut target, records.shape, progress).await?;
+        user.run(&mut target, &move_to(environment)).await
+    }
+    .await;
+    target.stop().await;
+    result?;
+    steps::available(environment, records.shape, progress)
+        .await
+        .map(drop)
+}
+
+/// The snapshot has the pod on a Node that no longer has the volumes.
+async fn restore(
+    environment: &mut Environment,
+    user: &User<'_>,
+    records: &mut Records<'_>,
+) -> Result<()> {
+    user.install(environment).await?;
+    for text in ["keygen", "folder: ", "basalt backups"] {
+        user.follow(environment, text).await?;
+    }
+    let node = records.node.clone();
+    records.drain(environment).await?;
+    user.follow(environment, "--snapshot latest").await?;
+    records.check(environment).await?;
+    ensure!(records.node == node, "the pod has not returned to {node}");
+    Ok(())
+}
+
+async fn set_hot_unplug(environment: &Environment, is_possible: bool) -> Result<()> {
+    environment
+        .site
+        .request(
+            Method::PATCH,
+            "policy",
+            &json!({"diskHotUnplug": is_possible}),
+        )
+        .await
+}
+
+async fn roll_out(environment: &Environment, user: &User<'_>) -> Result<()> {
+    let shape = &user.shape;
+    let before = machines(environment, shape).await?;
+    let rollout = json!({"after": format!("{:.0}", jiff::Timestamp::now())});
+    let path = "/spec/topology/workers/machineDeployments/0/rollout";
+    steps::patch_cluster(
+        environment,
+        shape,
+        &json!([{"op": "add", "path": path, "value": rollout}]),
+    )
+    .await?;
+    wait::until_ok(TIMEOUT, async || {
+        let old = &machines(environment, shape).await? & &before;
+        ensure!(old.len() == 1, "these remain: {old:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// The user deletes the Machine, which the health check would do after ten minutes.
+async fn lose_worker(environment: &mut Environment, user: &User<'_>, node: &str) -> Result<()> {
+    let all = steps::machines(environment, &user.shape).await?;
+    let machine = all
+        .iter()
+        .find(|machine| machine.node_name() == Some(node))
+        .context("no Machine")?;
+    in_portal(environment, "power-off", &[node]).await?;
+    user.run(
+        environment,
+        &format!("kubectl delete machine {}", machine.name_any()),
+    )
+    .await
+    .map(drop)
+}

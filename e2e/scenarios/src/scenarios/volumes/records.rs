@@ -1,0 +1,126 @@
+//! A `StatefulSet` that writes numbered records to an XFS, an ext4 and a raw volume.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use environment::{Environment, cluster::Shape, kubectl::Kubectl, wait};
+use serde_json::{Value, json};
+
+use super::{TIMEOUT, kubectl, wait_until_none_is_left};
+
+pub struct Records<'a> {
+    pub shape: &'a Shape,
+    acknowledged: BTreeSet<String>,
+    /// The Node of the pod at the last check.
+    pub node: String,
+}
+
+impl<'a> Records<'a> {
+    pub async fn start(environment: &Environment, shape: &'a Shape) -> Result<Self> {
+        let kubectl = Kubectl::new(environment, shape).await?;
+        kubectl
+            .run(
+                &["apply", "--filename=-"],
+                Some(include_bytes!("records.yaml")),
+            )
+            .await?;
+        let mut records = Self {
+            shape,
+            acknowledged: BTreeSet::new(),
+            node: String::new(),
+        };
+        records.check(environment).await?;
+        Ok(records)
+    }
+
+    /// Waits until the pod runs, and finds all records that it has ever printed on each volume.
+    pub async fn check(&mut self, environment: &Environment) -> Result<()> {
+        let shape = self.shape;
+        let run = async |command: &str| kubectl(environment, shape, command).await;
+        let contents = wait::until_ok(TIMEOUT, async || {
+            ensure!(
+                !run("logs records-0 --since=3s").await?.is_empty(),
+                "the pod does not write"
+            );
+            self.acknowledged
+                .extend(run("logs records-0").await?.lines().map(str::to_owned));
+            let mut contents = Vec::new();
+            for file in ["/xfs/records", "/ext4/records", "/dev/raw"] {
+                let read = format!("exec records-0 -- dd if={file} count=1000 status=none");
+                contents.push((file, run(&read).await?));
+            }
+            Ok(contents)
+        })
+        .await?;
+        for (file, content) in contents {
+            let stored: BTreeSet<_> = content.split(['\n', '\0']).collect();
+            for record in &self.acknowledged {
+                ensure!(
+                    stored.contains(record.as_str()),
+                    "{file} lacks the record {record}"
+                );
+            }
+        }
+        self.node = run("get pod records-0 --output=jsonpath={.spec.nodeName}").await?;
+        Ok(())
+    }
+
+    pub fn count(&self) -> usize {
+        self.acknowledged.len()
+    }
+
+    /// Moves the pod to another Node.
+    pub async fn drain(&mut self, environment: &Environment) -> Result<()> {
+        let node = self.node.clone();
+        kubectl(
+            environment,
+            self.shape,
+            &format!("drain {node} --pod-selector=app=records"),
+        )
+        .await?;
+        self.check(environment).await?;
+        ensure!(self.node != node, "the pod has not moved");
+        kubectl(environment, self.shape, &format!("uncordon {node}"))
+            .await
+            .map(drop)
+    }
+
+    /// The claim, and the statistics of the kubelet, show the new size while the pod runs.
+    pub async fn expand(&self, environment: &Environment, file_system: &str) -> Result<()> {
+        let claims = format!("pvc {file_system}-records-0 raw-records-0");
+        let run = async |command: String| kubectl(environment, self.shape, &command).await;
+        let larger = json!({"spec": {"resources": {"requests": {"storage": "2.5Gi"}}}});
+        run(format!("patch {claims} --patch={larger}")).await?;
+        wait::until_ok(TIMEOUT, async || {
+            let sizes = run(format!(
+                "get {claims} --output=jsonpath={{..capacity.storage}}"
+            ))
+            .await?;
+            ensure!(sizes == "3Gi 3Gi", "the claims have {sizes}");
+            let summary: Value = run(format!(
+                "get --raw=/api/v1/nodes/{}/proxy/stats/summary",
+                self.node
+            ))
+            .await?
+            .parse()?;
+            let pods = summary["pods"].as_array().into_iter().flatten();
+            let mut volumes = pods.filter_map(|pod| pod["volume"].as_array()).flatten();
+            let usage = volumes
+                .find(|volume| volume["name"] == file_system)
+                .context("no statistics")?;
+            ensure!(usage["capacityBytes"].as_u64() > Some(5 << 29), "{usage}");
+            Ok(())
+        })
+        .await
+    }
+
+    pub async fn delete(self, environment: &Environment) -> Result<()> {
+        kubectl(
+            environment,
+            self.shape,
+            "delete statefulset,pvc --all --wait=false",
+        )
+        .await?;
+        wait_until_none_is_left(environment, self.shape).await
+    }
+}
