@@ -2,7 +2,7 @@
 
 use std::{
     fs, io,
-    os::unix::fs::{MetadataExt, symlink},
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -52,14 +52,13 @@ impl Device {
 #[derive(Default)]
 pub struct Plugged {
     pub devices: Vec<Device>,
-    /// Number of the file system at its `/dev`, once it has got a disk while it ran.
-    dev_number: Option<u64>,
+    /// Number of the file system at its `/dev`, once it has booted.
+    pub dev_number: Option<u64>,
 }
 
 impl Plugged {
     /// Plugs and unplugs disks. Unlike a real disk, a loop device works until it is unmounted.
     pub async fn change(&mut self, dev: &Path, disks: &[GuestDisk]) -> Result<()> {
-        self.dev_number = Some(fs::metadata(dev)?.dev());
         let is_gone = |device: &Device| disks.iter().all(|disk| disk.serial != device.serial);
         while let Some(index) = self.devices.iter().position(is_gone) {
             let device = self.devices.remove(index);

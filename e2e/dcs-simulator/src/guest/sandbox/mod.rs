@@ -12,6 +12,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     process::Stdio,
     sync::{
@@ -273,6 +274,11 @@ impl Site {
     ) {
         let init = *vm.init.borrow();
         let tools = tokio::spawn(self.clone().report_tools(spec.id.clone(), init));
+        let dev = dev_of(&vm)
+            .await
+            .ok()
+            .and_then(|dev| fs::metadata(dev).ok());
+        vm.disks.lock().await.dev_number = dev.map(|dev| dev.dev());
         let status = child.wait().await;
         tools.abort();
         debug!(vm = spec.id, ?status, "Guest has stopped.");
