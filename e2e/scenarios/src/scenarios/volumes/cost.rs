@@ -4,6 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use dcs_controller::controllers::volumes::DRIVER;
 use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, steps, wait};
+use reqwest::Method;
 use serde_json::json;
 use xtask::progress::Progress;
 
@@ -13,7 +14,17 @@ use crate::measure;
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
     steps::media_deleted(environment, shape).await?;
-    switch_on(environment, shape).await?;
+    // Only the second is connected to all hosts of the worker's compute cluster.
+    let datastores = ["of-one-host", "of-one-zone"];
+    let hosts = ["CNA-01", "CNA-02", "CNA-03"];
+    for (name, hosts) in datastores.iter().zip([&hosts[..1], &hosts]) {
+        let datastore = json!({"name": name, "capacityGb": 1000, "hosts": hosts});
+        environment
+            .site
+            .request(Method::POST, "datastores", &datastore)
+            .await?;
+    }
+    switch_on(environment, shape, &datastores).await?;
     let few = calls_for(20, environment, shape, progress).await?;
     let many = calls_for(200, environment, shape, progress).await?;
     ensure!(
@@ -66,6 +77,11 @@ async fn calls_for(
         Ok(volumes)
     })
     .await?;
+    let zones = run("get persistentvolumes --output=jsonpath={.items[0]..values}").await?;
+    ensure!(
+        zones == r#"["compute-kubernetes"]"#,
+        "the zones are {zones}"
+    );
     run("delete persistentvolumeclaims --all --wait=false").await?;
     let released = json!({"status": {"phase": "Released"}});
     run(&format!(

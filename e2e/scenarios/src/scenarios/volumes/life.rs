@@ -44,7 +44,7 @@ const CASES: [Case; 8] = [
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
     let before = machines(environment, shape).await?;
-    switch_on(environment, shape).await?;
+    switch_on(environment, shape, &[]).await?;
     let mut records = Records::start(environment, shape).await?;
     ensure!(
         machines(environment, shape).await? == before,

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(720);
 /// The only worker mounts volumes, expands ext4, and passes them to the control plane machine.
 pub async fn move_off_worker(environment: &Environment, shape: &Shape) -> Result<()> {
     let run = async |command: &str| kubectl(environment, shape, command).await;
-    switch_on(environment, shape).await?;
+    switch_on(environment, shape, &[]).await?;
     let mut records = Records::start(environment, shape).await?;
     records.expand(environment, "ext4").await?;
     let taint = format!(
@@ -35,8 +35,8 @@ pub async fn move_off_worker(environment: &Environment, shape: &Shape) -> Result
 }
 
 /// Adds the variable to a running cluster, and waits for its `StorageClass`.
-async fn switch_on(environment: &Environment, shape: &Shape) -> Result<()> {
-    let value = json!({"datastoreClusters": ["dsc-kubernetes"], "totalGB": 500, "maxVolumes": 200});
+async fn switch_on(environment: &Environment, shape: &Shape, datastores: &[&str]) -> Result<()> {
+    let value = json!({"datastores": datastores, "datastoreClusters": ["dsc-kubernetes"], "totalGB": 500, "maxVolumes": 200});
     let variable = json!({"name": "volumes", "value": value});
     let patch = json!([{"op": "add", "path": "/spec/topology/variables/0", "value": variable}]);
     steps::patch_cluster(environment, shape, &patch).await?;

@@ -14,7 +14,7 @@ const PROCESSES: usize = 8;
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
-    switch_on(environment, shape).await?;
+    switch_on(environment, shape, &[]).await?;
     let driver = paths::workspace().join("e2e/scenarios/src/scenarios/volumes/driver.yaml");
     let focus = env::var(CONFORMANCE_FOCUS).unwrap_or_default();
     let selection = [

@@ -6,6 +6,7 @@ use super::{case::Case, story::Story};
 use crate::{
     journal::Done,
     kinds::{DCS_CLUSTER, DCS_IDENTITY, DCS_MACHINE, SECRET},
+    scenarios::volumes,
 };
 
 pub(super) const CASES: &[Case] = &[
@@ -42,7 +43,36 @@ pub(super) const CASES: &[Case] = &[
         },
         |story, _| set_identity(story, json!({"limits": {"total": {"vms": 20}}})),
     ),
+    Case::running(
+        DCS_CLUSTER,
+        "VolumesWaiting",
+        |story| claim_twice(story, json!({"total": {"storageGB": 1500}})),
+        |story, _| set_identity(story, json!({"limits": {"total": {"storageGB": 2500}}})),
+    ),
+    Case::running(
+        DCS_CLUSTER,
+        "VolumesWaiting",
+        |story| claim_twice(story, json!({"maxPersistentDiskGB": 999})),
+        |story, _| set_identity(story, json!({"limits": {"maxPersistentDiskGB": 1000}})),
+    ),
+    Case::running(
+        DCS_CLUSTER,
+        "VolumesWaiting",
+        |story| claim_twice(story, json!({"datastores": ["other"]})),
+        |story, _| set_identity(story, json!({"limits": {"datastores": ["ds"]}})),
+    ),
 ];
+
+/// The cluster's own limit has room for both claims.
+fn claim_twice(story: &Story<'_>, limits: Value) -> bool {
+    let has_identity =
+        set_identity(story, json!({"limits": limits})).is_ok() && refer_to_identity(story);
+    let storage = volumes::start(story.user.world, &story.site, 2000);
+    for name in ["a", "b"] {
+        storage.create_claim(name, 1000, "m-0");
+    }
+    has_identity
+}
 
 pub(super) fn refer_to_identity(story: &Story<'_>) -> bool {
     story.change(DCS_CLUSTER, "c", json!({"identityRef": {"name": "team"}}))

@@ -144,3 +144,31 @@ fn by_name<K: CacheableResource>(informer: &Informer<K>) -> BTreeMap<String, Arc
         .map(|object| (object.name_any(), object))
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use manager::random::SystemRandom;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn ends_when_all_responses_together_exceed_the_budget() {
+        let server = service_fn(async |_| {
+            Ok::<_, BoxError>(http::Response::new(Body::from(vec![
+                b' ';
+                BUDGET_MIB << 19
+            ])))
+        });
+        let link = Link {
+            random: Arc::new(SystemRandom),
+            notify: Arc::new(|| {}),
+            received: Arc::default(),
+            stop: CancellationToken::new(),
+        };
+        let client = link.metered(&Client::new(server, "default"));
+        for is_over in [false, false, true] {
+            let response = client.request_text(http::Request::default()).await;
+            assert_eq!([response.is_err(), link.stop.is_cancelled()], [is_over; 2]);
+        }
+    }
+}
