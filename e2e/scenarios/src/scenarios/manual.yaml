@@ -13,8 +13,6 @@
   skip: The commands need real nodes. The scenarios of the installer run them.
 - page: docs/rescue.md
   skip: The commands need real nodes. The scenarios of the installer run them.
-- page: docs/volumes.md
-  skip: Volumes need real nodes. Their scenarios add this variable.
 - page: docs/install.md
   skip: >-
     The scenario "a cluster manages itself with released images" installs a release with clusterctl. The other commands
