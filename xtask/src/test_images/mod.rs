@@ -16,9 +16,10 @@ use crate::environment::Prepared;
 const SUITE: &str = "bookworm";
 const PACKAGES: &str = "busybox,bind9-dnsutils,curl,netcat-openbsd,nginx";
 /// Programs of the image `agnhost`. `PATH` has them before those of busybox.
-const NETWORK_TOOLS: [&str; 6] = [
+const TOOLS: [&str; 7] = [
     "/bin/bash",
     "/usr/bin/curl",
+    "/usr/bin/dd",
     "/usr/bin/dig",
     "/usr/bin/getent",
     "/usr/bin/nc",
@@ -63,7 +64,7 @@ pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
     agnhost.extend(
         ["localhost.crt", "localhost.key"].map(|name| file(&sources.join("agnhost/porter"), name)),
     );
-    agnhost.extend(NETWORK_TOOLS.map(|program| format!("--program={program}")));
+    agnhost.extend(TOOLS.map(|program| format!("--program={program}")));
     add(
         "agnhost",
         json!({"Entrypoint": ["/agnhost"], "Cmd": ["pause"]}),
