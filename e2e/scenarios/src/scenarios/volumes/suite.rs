@@ -9,7 +9,8 @@ use xtask::{paths, progress::Progress, results::CONFORMANCE_FOCUS};
 use super::{finish, switch_on};
 use crate::scenarios::kubernetes_tests::suite::{Outcome, Suite};
 
-const LEFT_OUT: &str = r"\[Disruptive\]|-stress|-performance";
+/// The test of other data sources needs upstream's images of a populator.
+const LEFT_OUT: &str = r"\[Disruptive\]|-stress|-performance|any volume data source";
 const PROCESSES: usize = 8;
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
