@@ -3,6 +3,8 @@
 //!
 //! A conflict with another object is a warning, because that object can change next.
 
+use std::sync::Arc;
+
 use dcs_api::{
     DCSCluster,
     class::{Definition, in_terms_of_variables},
@@ -37,7 +39,7 @@ pub(super) fn admit(
 
     let had_volumes = |old: &Definition| old.control_plane().variables.volumes.is_some();
     if old.as_ref().is_some_and(had_volumes)
-        && let Some(stored) = caches.infras.get(&ObjectKey::of(&new.cluster))
+        && let Some(stored) = stored_infrastructure(caches, &new)
         && let Some(problem) = abandoned_volumes(&stored, &new.infrastructure())
     {
         return Err(vec![FieldError::new(
@@ -70,9 +72,17 @@ pub(super) fn admit(
     Ok(warnings)
 }
 
+/// A `DCSCluster` that another class has created does not have the name of its Cluster.
+fn stored_infrastructure(caches: &Caches, definition: &Definition) -> Option<Arc<DCSCluster>> {
+    let key = ObjectKey::of(&definition.cluster);
+    let cluster = caches.clusters.get(&key);
+    let referenced = cluster.and_then(|cluster| caches.infra_of_cluster(&cluster));
+    referenced.or_else(|| caches.infras.get(&key))
+}
+
 /// The metadata of the stored `DCSCluster` leads to the machines of the cluster.
 fn infrastructure(caches: &Caches, definition: &Definition) -> DCSCluster {
-    let stored = caches.infras.get(&ObjectKey::of(&definition.cluster));
+    let stored = stored_infrastructure(caches, definition);
     let metadata = stored
         .as_ref()
         .map_or(&definition.cluster.metadata, |stored| &stored.metadata);

@@ -69,6 +69,10 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         plan["groups"][1]["keptDisks"] == json!([edit::DATA_PATH]),
         "the plan is {plan}"
     );
+    ensure!(
+        !plan["warnings"].to_string().contains("also the endpoint"),
+        "the cluster is taken for another one: {plan}"
+    );
     let after = file.expect(volumes, 0).await?;
     ensure!(
         before == after && after.contains("Attached"),
