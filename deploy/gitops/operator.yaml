@@ -1,4 +1,4 @@
-# The providers for the Cluster API Operator. Each reads its release from a ConfigMap in its namespace: see docs/gitops.md.
+# The providers for the Cluster API Operator. Each reads its release from a ConfigMap in its namespace: see docs/install.md.
 apiVersion: operator.cluster.x-k8s.io/v1alpha2
 kind: CoreProvider
 metadata: {name: cluster-api, namespace: capi-system}

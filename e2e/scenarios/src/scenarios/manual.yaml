@@ -20,8 +20,11 @@
 - page: docs/release.md
   skip: The commands need a container registry or a public URL. The test of the signature runs that of cosign.
 - page: docs/connect-site.md
+  skip: The command needs the pod of the adapter.
+- page: docs/check-site.md
   skip: The commands need the pod of the adapter, or a checkout.
 - page: docs/clusters.md
+- page: docs/other-backups.md
 - page: docs/operate.md
 - page: docs/upgrade.md
   exceptions:
