@@ -15,7 +15,7 @@ use super::{
     objects::{Objects, Subject},
     observe::{self, Reader},
     status::{self, PATIENCE, Problem},
-    step::Next,
+    step::{Next, Plan},
     work::{Failure, Work},
 };
 use crate::{api::DCSCluster, controllers::quota::Quota, site::Site};
@@ -89,41 +89,22 @@ impl Pass<'_> {
             inventory,
         };
         let end = self.clock.monotonic() + TURN;
-        let mut problems = Vec::new();
-        let mut delays = Vec::new();
         for (subject, next) in &plans {
             let now = self.clock.monotonic();
+            work.progress(subject.key(), now);
             if now < end && act::is_due(work, *subject, next, now) && (self.may_act)() {
                 actor.take(work, *subject, next).await?;
             }
-            let progress = work.progress(subject.key(), now);
-            if now < progress.since + PATIENCE {
-                delays.push(PATIENCE);
-            } else {
-                problems.extend(Problem::of(*subject, next, progress));
-            }
-            match next {
-                Next::Write(_) | Next::Call(_) => {
-                    delays.push(progress.not_before.saturating_sub(now).max(NEXT_TURN));
-                }
-                Next::Wait(_) => {
-                    delays.push((now.saturating_sub(progress.since) / 4).clamp(FRESH, RECENT));
-                }
-                Next::InProgress | Next::Blocked(_) => {}
-            }
         }
         let now = self.clock.monotonic();
-        let ages = work
-            .tasks
-            .values()
-            .map(|task| now.saturating_sub(task.since));
-        delays.extend(ages.map(|age| (age / 4).clamp(TASK_POLL, FRESH)));
+        let delay = next_pass(&plans, work, now);
+        let problems = status::problems(&plans, work, now);
         self.announce(&problems, work).await;
         let condition = status::condition(&problems, self.objects, inventory);
-        delays.extend(self.renew_marks(&site, inventory, end).await);
+        let for_marks = self.renew_marks(&site, inventory, end).await;
         Ok(Summary {
             condition,
-            again_after: delays.into_iter().min(),
+            again_after: delay.into_iter().chain(for_marks).min(),
         })
     }
 
@@ -187,7 +168,7 @@ impl Pass<'_> {
         Ok(site)
     }
 
-    fn decide<'a>(&'a self, inventory: &'a Inventory, work: &Work) -> Vec<(Subject<'a>, Next<'a>)> {
+    fn decide<'a>(&'a self, inventory: &'a Inventory, work: &Work) -> Vec<Plan<'a>> {
         let facts = Facts {
             settings: self.settings,
             nodes: self.nodes,
@@ -257,4 +238,27 @@ impl Pass<'_> {
             }
         }
     }
+}
+
+/// Returns the delay after which a request or a task needs another pass, even without an event.
+fn next_pass(plans: &[Plan<'_>], work: &Work, now: Duration) -> Option<Duration> {
+    let mut delays = Vec::new();
+    for (subject, next) in plans {
+        let Some(progress) = work.requests.get(&subject.key()) else {
+            continue;
+        };
+        let age = now.saturating_sub(progress.since);
+        delays.extend((age < PATIENCE).then_some(PATIENCE));
+        match next {
+            Next::Write(_) | Next::Call(_) => {
+                delays.push(progress.not_before.saturating_sub(now).max(NEXT_TURN));
+            }
+            Next::Wait(_) => delays.push((age / 4).clamp(FRESH, RECENT)),
+            Next::InProgress | Next::Blocked(_) => {}
+        }
+    }
+    for task in work.tasks.values() {
+        delays.push((now.saturating_sub(task.since) / 4).clamp(TASK_POLL, FRESH));
+    }
+    delays.into_iter().min()
 }

@@ -7,8 +7,8 @@ use cluster_api::conditions::{ConditionUpdate, Status};
 use super::{
     inventory::Inventory,
     objects::{Objects, Subject},
-    step::Next,
-    work::{Failure, Progress},
+    step::{Next, Plan},
+    work::{Failure, Progress, Work},
 };
 use crate::api::{ClusterReason, condition_types::VOLUMES};
 
@@ -62,6 +62,15 @@ impl<'a> Problem<'a> {
             self.failure.describe()
         ))
     }
+}
+
+/// Returns why requests have waited for longer than [`PATIENCE`].
+pub(super) fn problems<'a>(plans: &[Plan<'a>], work: &Work, now: Duration) -> Vec<Problem<'a>> {
+    let problem = |(subject, next): &Plan<'a>| {
+        let progress = work.requests.get(&subject.key())?;
+        Problem::of(*subject, next, progress).filter(|_| now >= progress.since + PATIENCE)
+    };
+    plans.iter().filter_map(problem).collect()
 }
 
 /// Texts can quote the workload cluster, and are printed on the terminal of its owner.

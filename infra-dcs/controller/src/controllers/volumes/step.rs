@@ -3,7 +3,14 @@
 use dcs_api::volumes::VolumeUsage;
 use dcs_proto::v1::Volume;
 
-use super::{inventory::Node, objects::Claim, parameters::Parameters};
+use super::{
+    inventory::Node,
+    objects::{Claim, Subject},
+    parameters::Parameters,
+};
+
+/// A request that is not fulfilled, and its next step.
+pub(super) type Plan<'a> = (Subject<'a>, Next<'a>);
 
 #[derive(Debug)]
 pub(super) enum Next<'a> {
