@@ -1,11 +1,12 @@
 //! Faults of a cluster that uses a `DCSClusterIdentity`.
 
+use cluster_api::labels;
 use serde_json::{Value, json};
 
 use super::{case::Case, story::Story};
 use crate::{
-    journal::Done,
-    kinds::{DCS_CLUSTER, DCS_IDENTITY, DCS_MACHINE, SECRET},
+    journal::{Done, Violation},
+    kinds::{CLUSTER, DCS_CLUSTER, DCS_IDENTITY, DCS_MACHINE, SECRET},
     scenarios::volumes,
 };
 
@@ -61,7 +62,36 @@ pub(super) const CASES: &[Case] = &[
         |story| claim_twice(story, json!({"datastores": ["other"]})),
         |story, _| set_identity(story, json!({"limits": {"datastores": ["ds"]}})),
     ),
+    Case::running(
+        DCS_CLUSTER,
+        "VolumesWaiting",
+        claim_beside_moved_cluster,
+        |story, problem| {
+            if !problem.message.contains("/moved are not listed") {
+                return Err(Violation::new("cause", problem.message.clone()));
+            }
+            story
+                .store()
+                .merge(CLUSTER, "moved", json!({"spec": {"paused": false}}));
+            Ok(())
+        },
+    ),
 ];
+
+/// The other cluster has no Node, and no status that would show its volumes.
+fn claim_beside_moved_cluster(story: &Story<'_>) -> bool {
+    let store = story.store();
+    let mut spec = story.get(DCS_CLUSTER, "c")["spec"].clone();
+    spec["controlPlaneLoadBalancer"]["host"] = json!("10.0.0.2");
+    spec["controlPlaneEndpoint"] = Value::Null;
+    spec["identityRef"] = json!({"name": "team"});
+    spec["volumes"] = json!({"datastores": ["ds"], "totalGB": 1000});
+    let metadata = json!({"name": "moved", "labels": {labels::CLUSTER_NAME: "moved"}});
+    let paused = json!({"paused": true, "infrastructureRef": DCS_CLUSTER.reference("moved")});
+    store.create(CLUSTER, json!({"metadata": metadata, "spec": paused}));
+    store.create(DCS_CLUSTER, json!({"metadata": metadata, "spec": spec}));
+    claim_twice(story, json!({"total": {"storageGB": 2500}}))
+}
 
 /// The cluster's own limit has room for both claims.
 fn claim_twice(story: &Story<'_>, limits: Value) -> bool {

@@ -46,6 +46,7 @@ pub struct Request<'a> {
     size: Amounts,
     /// The machine that cannot be created without it.
     needed_by: Option<&'a DCSMachine>,
+    is_for_pods: bool,
 }
 
 impl<'a> Request<'a> {
@@ -55,6 +56,7 @@ impl<'a> Request<'a> {
             resource: ObjectKey::of(machine).to_string(),
             size: size_of_vm(machine),
             needed_by: Some(machine),
+            is_for_pods: false,
         }
     }
 
@@ -64,6 +66,15 @@ impl<'a> Request<'a> {
             resource: resource.to_owned(),
             size: size_of_volume(gib),
             needed_by: machine.filter(|machine| !machine.was_provisioned()),
+            is_for_pods: false,
+        }
+    }
+
+    /// Requests a sum of sizes for the volumes of a cluster's pods.
+    pub fn pod_volumes(resource: &str, gib: u64) -> Self {
+        Self {
+            is_for_pods: true,
+            ..Self::volume(resource, gib, None)
         }
     }
 }
@@ -112,6 +123,22 @@ impl Quota {
             .is_some_and(|machine| self.must_start(machine, &usage, limits))
         {
             check_totals(&name, limits, usage.total(), request.size)?;
+        }
+        // A move drops the status with the usage. Machines do not wait for the next list, because
+        // a site that cannot list volumes would then keep them from being repaired.
+        if request.is_for_pods {
+            usage.unlisted.remove(&ObjectKey::of(infra));
+            let mut possible = usage.total();
+            for (cluster, limit) in usage.unlisted {
+                possible = possible.plus(limit);
+                check_totals(&name, limits, possible, request.size).map_err(|_| {
+                    format!(
+                        "the volumes of DCSCluster {cluster} are not listed yet, so all of its \
+                         volumes.totalGB counts for DCSClusterIdentity {name}; resume that cluster, \
+                         or lower its limit"
+                    )
+                })?;
+            }
         }
         reservations.insert(
             request.resource,

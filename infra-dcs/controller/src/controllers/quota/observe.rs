@@ -21,6 +21,8 @@ pub(super) struct Usage {
     pub(super) sizes: Sizes,
     pub(super) groups: BTreeMap<String, GroupSize>,
     pub(super) has_retained_vms: bool,
+    /// The limits of the clusters whose volumes for pods the site has not listed yet.
+    pub(super) unlisted: BTreeMap<ObjectKey, Amounts>,
 }
 
 /// Returns the size of a machine's VM.
@@ -57,6 +59,7 @@ impl Usage {
             sizes: Sizes::new(),
             groups: BTreeMap::new(),
             has_retained_vms: false,
+            unlisted: BTreeMap::new(),
         };
         for infra in caches.infras_of_identity(&identity.name_any()) {
             // Any namespace can name the identity, and must not use up its totals by that.
@@ -123,6 +126,9 @@ impl Usage {
             let resource = owner::pod_volumes(&cluster.namespace, &infra.name_any());
             self.sizes
                 .insert(resource, size_of_volume(volumes.total_gb));
+        } else if let Some(volumes) = &infra.spec.volumes {
+            self.unlisted
+                .insert(ObjectKey::of(infra), size_of_volume(volumes.total_gb));
         }
         for pool in caches.pools_retaining_vms_of(cluster) {
             for claim in ip_claims::from_pool(&pool).into_values() {

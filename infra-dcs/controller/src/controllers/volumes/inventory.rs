@@ -45,6 +45,14 @@ pub(super) fn prefix(infra: &DCSCluster) -> String {
 }
 
 impl Inventory {
+    /// Returns an inventory without volumes.
+    pub fn new(infra: &DCSCluster) -> Self {
+        Self {
+            prefix: prefix(infra),
+            volumes: BTreeMap::new(),
+        }
+    }
+
     pub fn name_for(&self, claim: &Claim) -> String {
         format!("{}{}", self.prefix, claim.new_volume_name())
     }

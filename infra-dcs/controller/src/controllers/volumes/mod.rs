@@ -34,7 +34,7 @@ use parking_lot::Mutex;
 pub use self::{act::EFFECTS, objects::DRIVER, watches::register};
 use self::{
     connection::{BUDGET_MIB, Connection},
-    inventory::Node,
+    inventory::{Inventory, Node},
     pass::{Pass, State, Summary},
     work::Failure,
 };
@@ -43,13 +43,15 @@ use crate::{
     caches::{Caches, cluster_key},
     controllers::{STATUS_DELAY, infra::is_external, management::ManagementCluster, quota::Quota},
     records::{management::left_to, volumes::VolumeReport},
-    site::{DeferredEnqueuer, Purpose, Sites, StepError},
+    site::{DeferredEnqueuer, Purpose, Site, Sites, StepError},
 };
 
 /// Pause after each pass, in which further events can arrive.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Delay after the workload cluster has failed.
 const RETRY: Duration = Duration::from_secs(10);
+/// Delay after the site has not counted the volumes.
+const RECOUNT: Duration = Duration::from_secs(60);
 /// Time in which a new connection must list the objects.
 const SYNC: Duration = Duration::from_secs(60);
 /// Age at which a connection is renewed, with the current kubeconfig.
@@ -163,6 +165,63 @@ impl VolumeReconciler {
         })
     }
 
+    async fn site(&self, infra: &DCSCluster) -> Result<Result<Site, Failure>, ReconcileError> {
+        let site = self.sites.of_cluster(infra, &self.secrets, Purpose::Read);
+        match site.await {
+            Ok(site) => Ok(Ok(site)),
+            Err(StepError::Blocked(error)) => Ok(Err(Failure::for_owner(
+                "the cluster has no login at the site",
+                error,
+            ))),
+            Err(StepError::Failed(error)) => Err(error),
+        }
+    }
+
+    async fn owner(
+        &self,
+        key: &ObjectKey,
+        cluster: &ObjectKey,
+    ) -> Result<v1::Owner, ReconcileError> {
+        Ok(v1::Owner {
+            management_cluster: self.management.uid().await?,
+            resource: owner::pod_volumes(&key.namespace, &key.name),
+            cluster: cluster.to_string(),
+            ..v1::Owner::default()
+        })
+    }
+
+    /// Finds the usage of a cluster whose status lacks it, as after a move. The other clusters of
+    /// its identity wait for that, so it needs neither a Node nor an API server. Returns the delay
+    /// of another attempt.
+    async fn count(
+        &self,
+        infra: &DCSCluster,
+        cluster: &ObjectKey,
+    ) -> Result<Option<Duration>, ReconcileError> {
+        let key = ObjectKey::of(infra);
+        let mut report = self.caches.volume_reports.of(infra);
+        if report.usage.is_some() {
+            return Ok(None);
+        }
+        // The DCSCluster reports a missing login or a silent site.
+        let Ok(site) = self.site(infra).await? else {
+            return Ok(Some(RECOUNT));
+        };
+        let mut inventory = Inventory::new(infra);
+        let owner = self.owner(&key, cluster).await?;
+        match observe::list(&site, &owner, &inventory).await {
+            Ok(volumes) => inventory.volumes = volumes,
+            Err(error) => {
+                tracing::debug!(%error, "Cannot count the volumes.");
+                return Ok(Some(RECOUNT));
+            }
+        }
+        report.usage = Some(inventory.listed());
+        self.caches.volume_reports.replace(infra, report);
+        self.statuses.enqueue(key);
+        Ok(None)
+    }
+
     /// Returns `None` while a new connection lists the objects.
     async fn serve(
         &self,
@@ -190,24 +249,8 @@ impl VolumeReconciler {
             None => Err("set the provider's flag --volume-plugin-image".to_owned()),
         };
         memory.has_plugin = installed.is_ok();
-        let site = match self
-            .sites
-            .of_cluster(infra, &self.secrets, Purpose::Read)
-            .await
-        {
-            Ok(site) => Ok(site),
-            Err(StepError::Blocked(error)) => Err(Failure::for_owner(
-                "the cluster has no login at the site",
-                error,
-            )),
-            Err(StepError::Failed(error)) => return Err(error),
-        };
-        let owner = v1::Owner {
-            management_cluster: self.management.uid().await?,
-            resource: owner::pod_volumes(&key.namespace, &key.name),
-            cluster: cluster.to_string(),
-            ..v1::Owner::default()
-        };
+        let site = self.site(infra).await?;
+        let owner = self.owner(&key, cluster).await?;
         let pass = Pass {
             infra,
             settings: &memory.settings,
@@ -296,21 +339,30 @@ impl VolumeReconciler {
             .requeue_within(memory.report_due.map(|due| due.saturating_sub(now)))
     }
 
-    /// Drops the memory of a cluster that is not served. Another manager may change its volumes.
+    /// Drops the memory of a cluster that is not served, because another manager may change its
+    /// volumes. Its last report remains, so that they still count.
     fn rest(&self, key: &ObjectKey) -> Outcome {
-        self.memories.lock().remove(key);
-        self.caches.volume_reports.remove(key);
+        let memory = self.memories.lock().remove(key);
+        if memory.is_some_and(|memory| memory.report_due.is_some()) {
+            self.statuses.enqueue(key.clone());
+        }
         Outcome::AwaitChange
+    }
+
+    /// Drops the report too, for a cluster that is gone or has no volumes.
+    fn forget(&self, key: &ObjectKey) -> Outcome {
+        self.caches.volume_reports.remove(key);
+        self.rest(key)
     }
 }
 
 impl Reconciler for VolumeReconciler {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Outcome, ReconcileError> {
         let Some(infra) = self.caches.infras.get(key) else {
-            return Ok(self.rest(key));
+            return Ok(self.forget(key));
         };
         let (Some(settings), Some(cluster)) = (&infra.spec.volumes, cluster_key(&*infra)) else {
-            return Ok(self.rest(key));
+            return Ok(self.forget(key));
         };
         if !self.may_act(key, &self.management.uid().await?) {
             return Ok(self.rest(key));
@@ -326,9 +378,10 @@ impl Reconciler for VolumeReconciler {
         if !delay.is_zero() {
             return Ok(Outcome::Requeue(delay));
         }
+        let recount = self.count(&infra, &cluster).await?;
         let nodes = observe::nodes(&self.caches, &cluster);
         if nodes.is_empty() {
-            return Ok(self.rest(key));
+            return Ok(self.rest(key).requeue_within(recount));
         }
         let mut memory = self.memories.lock().remove(key).unwrap_or_default();
         memory.state.inventory.prefix = inventory::prefix(&infra);

@@ -92,7 +92,7 @@ type Volumes = BTreeMap<String, v1::Volume>;
 impl Reader<'_> {
     /// While nothing changes, this needs only one list.
     pub async fn refresh(&self, inventory: &mut Inventory) -> Result<(), MachineError> {
-        let mut volumes = self.list(inventory).await?;
+        let mut volumes = list(self.site, self.owner, inventory).await?;
         for (serial, volume) in &mut volumes {
             if let Some(known) = inventory.volumes.get(serial)
                 && volume.bound
@@ -108,56 +108,6 @@ impl Reader<'_> {
         self.find_holders(&mut volumes).await?;
         inventory.volumes = volumes;
         Ok(())
-    }
-
-    async fn list(&self, known: &Inventory) -> Result<Volumes, MachineError> {
-        let query = v1::FindVolumesRequest {
-            name_prefix: known.prefix.clone(),
-            ..Default::default()
-        };
-        let mut listed = self.site.find_volumes(query).await?;
-        if listed.is_empty() && !self.site.finds_any(v1::InventoryKind::Volumes).await? {
-            return Err(MachineError::new(
-                Reason::Busy,
-                "it finds no volume at all; check its manager",
-            ));
-        }
-        // A list can skip a volume if another is deleted between two of its pages.
-        let urns: BTreeSet<_> = listed.iter().map(|volume| volume.urn.clone()).collect();
-        for missing in known
-            .volumes
-            .values()
-            .filter(|volume| !urns.contains(&volume.urn))
-        {
-            listed.extend(self.read(missing).await?);
-        }
-        listed.retain(|volume| {
-            volume
-                .owner
-                .as_ref()
-                .is_none_or(|mark| mark.resource == self.owner.resource)
-        });
-        if listed.iter().any(|volume| volume.serial.is_empty()) {
-            return Err(MachineError::new(
-                Reason::Unsupported,
-                "it lists volumes without their UUIDs",
-            ));
-        }
-        Ok(listed
-            .into_iter()
-            .map(|volume| (volume.serial.clone(), volume))
-            .collect())
-    }
-
-    async fn read(&self, volume: &v1::Volume) -> Result<Option<v1::Volume>, MachineError> {
-        let query = v1::FindVolumesRequest {
-            urn: volume.urn.clone(),
-            ..Default::default()
-        };
-        let found = self.site.find_volumes(query).await?;
-        Ok(found
-            .into_iter()
-            .find(|found| found.serial == volume.serial))
     }
 
     /// A list shows only whether a volume is attached. Most are where the cluster wants them, so
@@ -186,12 +136,67 @@ impl Reader<'_> {
             }
         }
         for volume in volumes.values_mut().filter(|volume| is_unexplained(volume)) {
-            if let Some(found) = unless_refused(self.read(volume).await)? {
+            if let Some(found) = unless_refused(read(self.site, volume).await)? {
                 *volume = found;
             }
         }
         Ok(())
     }
+}
+
+/// Lists the volumes of one cluster. The list does not show which VMs have them.
+pub(super) async fn list(
+    site: &Site,
+    owner: &v1::Owner,
+    known: &Inventory,
+) -> Result<Volumes, MachineError> {
+    let query = v1::FindVolumesRequest {
+        name_prefix: known.prefix.clone(),
+        ..Default::default()
+    };
+    let mut listed = site.find_volumes(query).await?;
+    if listed.is_empty() && !site.finds_any(v1::InventoryKind::Volumes).await? {
+        return Err(MachineError::new(
+            Reason::Busy,
+            "it finds no volume at all; check its manager",
+        ));
+    }
+    // A list can skip a volume if another is deleted between two of its pages.
+    let urns: BTreeSet<_> = listed.iter().map(|volume| volume.urn.clone()).collect();
+    for missing in known
+        .volumes
+        .values()
+        .filter(|volume| !urns.contains(&volume.urn))
+    {
+        listed.extend(read(site, missing).await?);
+    }
+    listed.retain(|volume| {
+        volume
+            .owner
+            .as_ref()
+            .is_none_or(|mark| mark.resource == owner.resource)
+    });
+    if listed.iter().any(|volume| volume.serial.is_empty()) {
+        return Err(MachineError::new(
+            Reason::Unsupported,
+            "it lists volumes without their UUIDs",
+        ));
+    }
+    Ok(listed
+        .into_iter()
+        .map(|volume| (volume.serial.clone(), volume))
+        .collect())
+}
+
+async fn read(site: &Site, volume: &v1::Volume) -> Result<Option<v1::Volume>, MachineError> {
+    let query = v1::FindVolumesRequest {
+        urn: volume.urn.clone(),
+        ..Default::default()
+    };
+    let found = site.find_volumes(query).await?;
+    Ok(found
+        .into_iter()
+        .find(|found| found.serial == volume.serial))
 }
 
 fn unless_refused<T>(result: Result<Option<T>, MachineError>) -> Result<Option<T>, MachineError> {

@@ -188,7 +188,7 @@ impl Actor<'_> {
             .add(used, call.growth().unwrap_or_default())
             .map_err(|_| Error::Outdated)?;
         self.check_identity(|limits| limits.volume_size("the claim", call.size_gb()))?;
-        let request = quota::Request::volume(&self.owner.resource, after.total_gb, None);
+        let request = quota::Request::pod_volumes(&self.owner.resource, after.total_gb);
         let permit = self.quota.permit(self.infra, request, self.clock.now());
         Ok(permit.map_err(|problem| Failure::for_owner(BY_IDENTITY, problem))?)
     }
