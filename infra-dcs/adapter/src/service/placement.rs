@@ -151,10 +151,13 @@ async fn resolve_names(
     let mut placement = Placement::default();
     let mut home = String::new();
     let mut home_port_group = None;
-    let Some(template) = request.template else {
-        placement.compute_cluster_urn = request.compute_cluster.unwrap_or_default().urn;
+    if let (None, Some(zone)) = (&request.template, &request.compute_cluster)
+        && !zone.urn.is_empty()
+    {
+        placement.compute_cluster_urn = zone.urn.clone();
         return Ok(placement);
-    };
+    }
+    let template = request.template.unwrap_or_default();
     match template_of(session, &template.name, &template.urn).await {
         Ok(vm) => {
             home = vm.cluster_urn.clone().unwrap_or_default();
