@@ -3,6 +3,7 @@
 use std::{process::Stdio, time::Duration};
 
 use dcs_adapter::orphans::{Objects, compare, parse};
+use dcs_proto::owner::pod_volumes;
 use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 
@@ -166,6 +167,33 @@ async fn reports_only_objects_without_owner() {
         stub.calls(|call| call.method != "GET" && !call.is("POST", "/session"))
             .is_empty(),
         "it only reads"
+    );
+}
+
+#[tokio::test]
+async fn reports_the_volumes_of_pods_whose_cluster_is_gone() {
+    let stub = Stub::start(|call: &Call| {
+        let volume = |cluster: &str| {
+            let owner = pod_volumes("team", cluster);
+            json!({
+                "urn": format!("urn:sites:S:volumes:{cluster}"),
+                "name": "pvc",
+                "customProperties": {"capi-dcs": owner, "capi-dcs-management": "mc"},
+            })
+        };
+        if call.path.ends_with("/volumes") {
+            return Some(call.page("volumes", &["c1", "gone"].map(volume)));
+        }
+        site(call)
+    })
+    .await;
+    let (_, session) = sessions().open(opening(&stub)).await.unwrap();
+    let objects = Objects::from_documents(&input()).unwrap();
+    let mut findings = compare(&session, &objects).await.unwrap().findings;
+    findings.retain(|finding| finding.kind == "volume");
+    assert_eq!(
+        findings.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        ["volume pvc (urn:sites:S:volumes:gone): DCSCluster team/gone is not in the input"]
     );
 }
 
