@@ -80,10 +80,6 @@ spec:
   - expression: >-
       variables.members >= 3 || variables.ofCluster.all(variable, variable.name != 'controlPlaneMaxSurge' || variable.value != 0)
     message: "spec.topology.controlPlane.replicas: must be at least 3 if controlPlaneMaxSurge is 0"
-  - expression: >-
-      variables.ofCluster.all(variable, variable.name != 'controlPlaneEndpoint' || !has(variable.value.vrid) ||
-      variable.value.?port.orValue(6443) == object.spec.?clusterNetwork.?apiServerPort.orValue(6443))
-    message: "spec.clusterNetwork.apiServerPort: with a vrid, it must be the port of controlPlaneEndpoint"
   - expression: object.spec.?clusterNetwork.?pods.hasValue()
     message: "spec.clusterNetwork.pods.cidrBlocks: is required, such as 10.244.0.0/16"
   - expression: oldObject == null || object.spec.?clusterNetwork == oldObject.spec.?clusterNetwork

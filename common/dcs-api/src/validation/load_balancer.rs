@@ -3,7 +3,7 @@
 use crate::cluster::{LoadBalancer, LoadBalancerType};
 
 /// Port on which API servers listen unless kubeadm's `localAPIEndpoint.bindPort` is set.
-const API_SERVER_PORT: i32 = 6443;
+pub const API_SERVER_PORT: i32 = 6443;
 
 /// Warns about a virtual address for which the provider has no image. `has_default` is whether it
 /// has a default image.

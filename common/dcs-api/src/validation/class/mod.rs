@@ -11,7 +11,10 @@ use cluster_api::FieldError;
 use kube::ResourceExt;
 use kubeadm::api::validation::dns_version;
 
-use super::{Errors, Findings, ValidationResult, cluster, machine, pool_reference};
+use super::{
+    Errors, Findings, ValidationResult, cluster, load_balancer::API_SERVER_PORT, machine,
+    pool_reference,
+};
 use crate::{
     DCSIpHostnamePool, NETWORK_PLUGIN,
     class::{Definition, Group, in_terms_of_variables},
@@ -93,6 +96,16 @@ fn alone(definition: &Definition) -> Findings {
 fn whole_cluster(definition: &Definition, found: &mut Findings) {
     let group = definition.control_plane();
     let variables = &group.variables;
+    let endpoint = &variables.control_plane_endpoint;
+    if endpoint.vrid.is_some() && endpoint.port.is_some_and(|port| port != API_SERVER_PORT) {
+        found.errors.add(
+            group.field("controlPlaneEndpoint", ".port"),
+            format!(
+                "must be {API_SERVER_PORT} with a vrid, because the API servers listen there and \
+                 keepalived does not translate ports; another port needs your own load balancer"
+            ),
+        );
+    }
     let plugin = definition.cluster.labels().get(NETWORK_PLUGIN);
     if variables.kube_proxy == Some(false) && plugin.is_some_and(|plugin| plugin == "flannel") {
         found.warn(
@@ -244,6 +257,11 @@ mod tests {
         json!({"serviceAddresses": ["10.0.0.9", "10.0.0.0/30"]}),
         "refuse [serviceAddresses].value[1]"
     )]
+    #[case::port_of_virtual_address(
+        json!({"controlPlaneEndpoint": {"port": 443, "vrid": 1}}),
+        "refuse [controlPlaneEndpoint].value.port"
+    )]
+    #[case::port_of_load_balancer(json!({"controlPlaneEndpoint": {"port": 443}}), "")]
     #[case::ipam(
         json!({"pool": {"name": "p", "ipam": {"apiGroup": "a/v1", "kind": "A"}}}),
         "refuse [pool].value.ipam.apiGroup"
