@@ -87,7 +87,9 @@ fn from_outside(facts: &Facts, rescue: &Rescue) -> Vec<String> {
     lines.extend(vms("DELETED", facts, &rescue.delete));
     lines.extend(replaced(machines.map(|machine| &machine.name)));
     lines.push("REPLACED  each worker that has joined after the snapshot".to_owned());
-    lines.push("KEPT      persistent disks, and all machines of other clusters".to_owned());
+    lines
+        .push("KEPT      persistent disks and volumes of pods, with their present data".to_owned());
+    lines.push("KEPT      all machines of other clusters".to_owned());
     lines
 }
 
