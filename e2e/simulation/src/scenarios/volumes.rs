@@ -72,9 +72,8 @@ async fn run(mut world: World) -> Done {
     let random = world.random.stream("story");
     // Consecutive seeds try each crash point.
     let point = usize::try_from(world.random.seed() % SCENARIO.worlds).unwrap_or_default();
-    world
-        .faults
-        .arm(EFFECTS[point / 2], CrashPosition::ALL[point % 2], 1);
+    let effect = EFFECTS[point / 2];
+    world.faults.arm(effect, CrashPosition::ALL[point % 2], 1);
     let site = dcs::start(&mut world);
     checks::add_object_checks(&world, &[DCS_CLUSTER]);
     dcs::create_cluster(&world, &random, Some(false))?;
@@ -99,6 +98,7 @@ async fn run(mut world: World) -> Done {
         random,
         kept: BTreeSet::new(),
     };
+    story.reach(effect).await?;
     for number in 0..EVENTS {
         story.draw(&format!("n-{number}")).await;
         sleep(
@@ -193,6 +193,43 @@ impl Story<'_> {
         }
     }
 
+    async fn move_cluster(&self) {
+        self.storage.site.change_volumes(|volumes| {
+            for mark in volumes
+                .values_mut()
+                .filter_map(|volume| volume.owner.as_mut())
+            {
+                mark.management_cluster = "source".to_owned();
+            }
+        });
+        clusterctl_move::run(self.world, &self.random, true).await;
+    }
+
+    /// Serves a first claim, and then causes an effect that the drawn events can miss.
+    async fn reach(&self, effect: &str) -> Done {
+        let claims = &self.storage.claims;
+        self.storage.create_claim("first", 1, "w");
+        self.world
+            .wait_until("converges", TIMEOUT, || self.check())
+            .await?;
+        match effect {
+            "volumes-delete" => claims.delete(CLAIM, "first"),
+            "volumes-grow" => self.expand(&claims.get(CLAIM, "first").unwrap_or_default()),
+            "volumes-mark" => self.move_cluster().await,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn expand(&self, claim: &Value) {
+        let requests = json!({"storage": format!("{}Gi", requested(claim) + 5)});
+        self.storage.claims.merge(
+            CLAIM,
+            text(claim, "/metadata/name"),
+            json!({"spec": {"resources": {"requests": requests}}}),
+        );
+    }
+
     /// Plays one event. What it creates has the name `new`.
     async fn draw(&mut self, new: &str) {
         let Storage {
@@ -215,26 +252,11 @@ impl Story<'_> {
             .filter(|_| !bound.is_empty() && name != "thief");
         match (self.random.below(14), volume) {
             (0..=2, Some(_)) => claims.merge(CLAIM, name, annotation(POD_NODE, node)),
-            (3 | 4, Some(_)) => {
-                let requests = json!({"storage": format!("{}Gi", requested(&claim) + 5)});
-                claims.merge(
-                    CLAIM,
-                    name,
-                    json!({"spec": {"resources": {"requests": requests}}}),
-                );
-            }
+            (3 | 4, Some(_)) => self.expand(&claim),
             (5, _) if !name.is_empty() => claims.delete(CLAIM, name),
             (6, _) => self.replace(&node, new),
             (7, _) if dcs::check_machines(&self.world.user).is_ok() => {
-                self.storage.site.change_volumes(|volumes| {
-                    for mark in volumes
-                        .values_mut()
-                        .filter_map(|volume| volume.owner.as_mut())
-                    {
-                        mark.management_cluster = "source".to_owned();
-                    }
-                });
-                clusterctl_move::run(self.world, &self.random, true).await;
+                self.move_cluster().await;
             }
             // A snapshot has the pod on another Node.
             (8, Some(_)) if node != node_of(&claim) => {
