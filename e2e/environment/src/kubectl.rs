@@ -20,10 +20,22 @@ pub struct Kubectl<'a> {
 impl<'a> Kubectl<'a> {
     /// Reads the current kubeconfig of a cluster.
     pub async fn new(environment: &'a Environment, shape: &Shape) -> Result<Self> {
-        Ok(Self {
+        let kubeconfig = steps::kubeconfig(environment, shape).await?;
+        Ok(Self::with_kubeconfig(environment, kubeconfig))
+    }
+
+    /// Uses a file, for a cluster that the environment does not manage.
+    pub fn with_kubeconfig(environment: &'a Environment, kubeconfig: PathBuf) -> Self {
+        Self {
             environment,
-            kubeconfig: steps::kubeconfig(environment, shape).await?,
-        })
+            kubeconfig,
+        }
+    }
+
+    /// Runs kubectl with arguments that white space separates.
+    pub async fn line(&self, arguments: &str) -> Result<String> {
+        let arguments: Vec<_> = arguments.split_whitespace().collect();
+        self.run(&arguments, None).await
     }
 
     /// Runs kubectl with this standard input, and returns its output.

@@ -682,6 +682,17 @@ pub const SCENARIOS: &[Scenario] = &[
         function: |context| Box::pin(installer::years::run(context.environment, context.progress)),
     },
     Scenario {
+        name: "installer: the volumes of a pod outlast a rescue and a rotation",
+        clusters: &[],
+        variants: &[installer::VOLUMES],
+        function: |context| {
+            Box::pin(installer::volumes::run(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
         name: "neighbours: Prometheus evaluates the alerts and the dashboard",
         clusters: &[Cluster {
             index: 89,

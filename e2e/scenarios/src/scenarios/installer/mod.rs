@@ -9,6 +9,7 @@ pub mod rescue;
 mod share;
 mod steps;
 mod terminal;
+pub mod volumes;
 mod workstation;
 pub mod years;
 
@@ -22,6 +23,14 @@ pub const VARIANT: Variant = Variant::sandbox(When::Soak).needing(&[
     Need::Registry,
     Need::Release,
     Need::ManagementImages,
+]);
+
+pub const VOLUMES: Variant = VARIANT.needing(&[
+    Need::AddOns,
+    Need::Registry,
+    Need::Release,
+    Need::ManagementImages,
+    Need::Volumes,
 ]);
 
 pub const YEARS: Variant = VARIANT.needing(&[

@@ -75,6 +75,19 @@ pub async fn set_label(workstation: &Workstation<'_>, is_set: bool) -> Result<()
     .await
 }
 
+/// Rotates all credentials. The command stops after each stage that can end the login, and `up`
+/// renews it.
+pub async fn rotate(workstation: &Workstation<'_>) -> Result<()> {
+    for flag in ["--credentials all", "", ""] {
+        let commands = format!(
+            "kubectl basalt rotate prod {flag} --until Drop --yes
+             {UP} < /dev/null"
+        );
+        shell(workstation, &commands).await?;
+    }
+    Ok(())
+}
+
 /// Takes a snapshot, and then changes both clusters: `shop` is created, or else gets a worker.
 /// Returns the IDs of its VMs.
 pub async fn change_after_snapshot(workstation: &Workstation<'_>) -> Result<Vec<String>> {

@@ -10,7 +10,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use environment::{Environment, kubectl, wait};
+use environment::{
+    Environment,
+    kubectl::Kubectl,
+    mirror::REGISTRY_PORT,
+    process::{self, path_flag},
+    wait,
+};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{paths, progress::Progress};
@@ -199,26 +205,40 @@ impl<'a> Workstation<'a> {
         self.home.join("prod/private").join(name)
     }
 
-    /// Runs kubectl for the cluster, on another computer. Spaces separate the arguments.
+    /// Returns kubectl for the cluster, on another computer.
+    pub fn client(&self) -> Kubectl<'a> {
+        Kubectl::with_kubeconfig(self.environment, self.private("kubeconfig"))
+    }
+
+    /// Runs that kubectl. White space separates the arguments.
     pub async fn kubectl(&self, arguments: &str) -> Result<String> {
-        let arguments: Vec<_> = arguments.split(' ').collect();
-        kubectl::run(
-            self.environment,
-            &self.private("kubeconfig"),
-            &arguments,
-            None,
-        )
-        .await
+        self.client().line(arguments).await
     }
 
     pub async fn create(&self, object: &Value) -> Result<String> {
-        kubectl::run(
-            self.environment,
-            &self.private("kubeconfig"),
-            &["create", "--filename=-"],
-            Some(object.to_string().as_bytes()),
-        )
-        .await
+        let input = object.to_string();
+        self.client()
+            .run(&["create", "--filename=-"], Some(input.as_bytes()))
+            .await
+    }
+
+    /// Pushes an image of the tests that the bundle lacks.
+    pub async fn push(&self, image: &str) -> Result<()> {
+        let public = self.environment.network.site_address();
+        let mut skopeo = Command::new("skopeo");
+        skopeo
+            .args(["copy", "--src-tls-verify=false"])
+            .arg(format!(
+                "--dest-creds=pusher:{}",
+                private_registry::PASSWORD
+            ))
+            .arg(path_flag("dest-cert-dir", self.dir.join("registry-ca")))
+            .arg(format!("docker://{public}:{REGISTRY_PORT}/{image}"))
+            .arg(format!(
+                "docker://{}/kubernetes/{image}",
+                self.registry.tls.host()
+            ));
+        process::output(&mut skopeo, None).await.map(drop)
     }
 
     /// Returns the IDs of the VMs that were created since the start.

@@ -15,7 +15,7 @@ use super::{
     bundle::Kubernetes,
     share::HangingShare,
     steps::{
-        DOWN, RESCUE, TIMEOUT, UP, change_after_snapshot, check_restored, delete_in_portal,
+        DOWN, RESCUE, TIMEOUT, UP, change_after_snapshot, check_restored, delete_in_portal, rotate,
         set_label, shell, vms,
     },
     workstation::{ARCHIVE, Workstation, ensure_no_processes},
@@ -183,19 +183,12 @@ async fn bucket(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
     Ok(())
 }
 
-/// The command stops after each stage that can end the login, and `up` renews it.
 async fn rotation(workstation: &Workstation<'_>) -> Result<()> {
     let kubeconfig = workstation.private("kubeconfig");
     let old = workstation.home.join("old.kubeconfig");
     fs::copy(&kubeconfig, &old)?;
     fs::set_permissions(old, Permissions::from_mode(0o644))?;
-    for flag in ["--credentials all", "", ""] {
-        let commands = format!(
-            "kubectl basalt rotate prod {flag} --until Drop --yes
-             {UP} < /dev/null"
-        );
-        shell(workstation, &commands).await?;
-    }
+    rotate(workstation).await?;
     let with_old = ". prod/env; kubectl --kubeconfig old.kubeconfig get nodes";
     workstation.is_refused(with_old, &["certificate"]).await?;
     let add_on = "get apiservice v1beta1.metrics.k8s.io --ignore-not-found";

@@ -88,7 +88,7 @@ async fn calls_for(
         "patch {volumes} --subresource=status --type=merge --patch={released}"
     ))
     .await?;
-    wait_until_none_is_left(environment, shape).await?;
+    wait_until_none_is_left(&Kubectl::new(environment, shape).await?).await?;
     let calls = calls().await? - calls_before;
     let used = measure::used_since(&usage_before, &measure::processes(environment)?);
     let used = used

@@ -20,6 +20,7 @@ use crate::scenarios::{
 #[derive(Debug)]
 enum Case {
     Drain,
+    KilledPlugin,
     WrongClaim,
     Expansion,
     Move,
@@ -30,8 +31,9 @@ enum Case {
     DeadWorker,
 }
 
-const CASES: [Case; 8] = [
+const CASES: [Case; 9] = [
     Case::Drain,
+    Case::KilledPlugin,
     Case::WrongClaim,
     Case::Expansion,
     Case::Move,
@@ -45,7 +47,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     steps::create(environment, shape, progress).await?;
     let before = machines(environment, shape).await?;
     switch_on(environment, shape, &[]).await?;
-    let mut records = Records::start(environment, shape).await?;
+    let mut records = Records::start(&Kubectl::new(environment, shape).await?).await?;
     ensure!(
         machines(environment, shape).await? == before,
         "a machine was replaced"
@@ -54,9 +56,14 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     for case in seeds::cases(&CASES)? {
         let stage = progress.stage(format!("BASALT_CASE={case:?}"));
         match case {
-            Case::Drain => records.drain(environment).await?,
+            Case::Drain => drain(environment, shape, &mut records).await?,
+            Case::KilledPlugin => kill_plugin(environment, shape, &mut records).await?,
             Case::WrongClaim => claim_too_much(environment, shape, progress).await?,
-            Case::Expansion => records.expand(environment, "xfs").await?,
+            Case::Expansion => {
+                records
+                    .expand(&Kubectl::new(environment, shape).await?, "xfs")
+                    .await?;
+            }
             Case::Move => drain_after_move(environment, &user, &mut records, progress).await?,
             Case::Restore => restore(environment, &user, &mut records).await?,
             Case::Rollout => {
@@ -71,7 +78,9 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
             }
             Case::DeadWorker => lose_worker(environment, &user, &records.node).await?,
         }
-        records.check(environment).await?;
+        records
+            .check(&Kubectl::new(environment, shape).await?)
+            .await?;
         stage.done(format!("{} records, on {}", records.count(), records.node));
     }
     let remove = json!([{"op": "remove", "path": "/spec/topology/variables/0"}]);
@@ -83,7 +92,9 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         "the variable was not kept: {refusal:?}"
     );
     steps::available(environment, shape, progress).await?;
-    records.delete(environment).await?;
+    records
+        .delete(&Kubectl::new(environment, shape).await?)
+        .await?;
     finish(environment, shape, progress).await
 }
 
@@ -93,6 +104,38 @@ async fn machines(environment: &Environment, shape: &Shape) -> Result<BTreeSet<S
         .iter()
         .map(ResourceExt::name_any)
         .collect())
+}
+
+async fn drain(environment: &Environment, shape: &Shape, records: &mut Records) -> Result<()> {
+    let kubectl = Kubectl::new(environment, shape).await?;
+    records.drain(&kubectl).await
+}
+
+/// In a drain, the plugin dies after its first `umount` and after its first `mount`, so the kubelet
+/// never gets the answers to these calls.
+async fn kill_plugin(
+    environment: &Environment,
+    shape: &Shape,
+    records: &mut Records,
+) -> Result<()> {
+    let kubectl = &Kubectl::new(environment, shape).await?;
+    let names = nodes::names(environment, shape).await?;
+    for node in &names {
+        steps::run_on(environment, shape, node, include_str!("kill-plugin.sh")).await?;
+    }
+    let first = records.node.clone();
+    records.drain(kubectl).await?;
+    for (node, program) in [(&first, "umount"), (&records.node, "mount")] {
+        let killed = format!("test ! -e /run/kill-after-{program}");
+        steps::run_on(environment, shape, node, &killed)
+            .await
+            .with_context(|| format!("the plugin on {node} was not killed after {program}"))?;
+    }
+    let undo = "rm --force /run/kill-after-*; umount --lazy /usr/bin/timeout";
+    for node in &names {
+        steps::run_on(environment, shape, node, undo).await?;
+    }
+    Ok(())
 }
 
 /// Both the user and the owner of the cluster learn the cause.
@@ -130,7 +173,7 @@ async fn claim_too_much(
 async fn drain_after_move(
     environment: &mut Environment,
     user: &User<'_>,
-    records: &mut Records<'_>,
+    records: &mut Records,
     progress: &Progress,
 ) -> Result<()> {
     let move_to = |other: &Environment| {
@@ -142,14 +185,14 @@ async fn drain_after_move(
         .await?;
     let result = async {
         user.run(environment, &move_to(&target)).await?;
-        records.drain(&target).await?;
-        steps::available(&mut target, records.shape, progress).await?;
+        drain(&target, &user.shape, records).await?;
+        steps::available(&mut target, &user.shape, progress).await?;
         user.run(&mut target, &move_to(environment)).await
     }
     .await;
     target.stop().await;
     result?;
-    steps::available(environment, records.shape, progress)
+    steps::available(environment, &user.shape, progress)
         .await
         .map(drop)
 }
@@ -158,16 +201,18 @@ async fn drain_after_move(
 async fn restore(
     environment: &mut Environment,
     user: &User<'_>,
-    records: &mut Records<'_>,
+    records: &mut Records,
 ) -> Result<()> {
     user.install(environment).await?;
     for text in ["keygen", "folder: ", "basalt backups"] {
         user.follow(environment, text).await?;
     }
     let node = records.node.clone();
-    records.drain(environment).await?;
+    drain(environment, &user.shape, records).await?;
     user.follow(environment, "--snapshot latest").await?;
-    records.check(environment).await?;
+    records
+        .check(&Kubectl::new(environment, &user.shape).await?)
+        .await?;
     ensure!(records.node == node, "the pod has not returned to {node}");
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 pub mod cost;
 pub mod life;
-mod records;
+pub mod records;
 pub mod suite;
 
 use std::time::Duration;
@@ -20,18 +20,12 @@ const TIMEOUT: Duration = Duration::from_secs(720);
 
 /// The only worker mounts volumes, expands ext4, and passes them to the control plane machine.
 pub async fn move_off_worker(environment: &Environment, shape: &Shape) -> Result<()> {
-    let run = async |command: &str| kubectl(environment, shape, command).await;
     switch_on(environment, shape, &[]).await?;
-    let mut records = Records::start(environment, shape).await?;
-    records.expand(environment, "ext4").await?;
-    let taint = format!(
-        "taint node {} node-role.kubernetes.io/control-plane:NoSchedule",
-        shape.first_control_plane_node()
-    );
-    run(&format!("{taint}-")).await?;
-    records.drain(environment).await?;
-    run(&taint).await?;
-    records.delete(environment).await
+    let kubectl = &Kubectl::new(environment, shape).await?;
+    let mut records = Records::start(kubectl).await?;
+    records.expand(kubectl, "ext4").await?;
+    records.drain_to_control_plane(kubectl).await?;
+    records.delete(kubectl).await
 }
 
 /// Adds the variable to a running cluster, and waits for its `StorageClass`.
@@ -48,16 +42,12 @@ async fn switch_on(environment: &Environment, shape: &Shape, datastores: &[&str]
 }
 
 async fn kubectl(environment: &Environment, shape: &Shape, command: &str) -> Result<String> {
-    let words: Vec<_> = command.split_whitespace().collect();
-    Kubectl::new(environment, shape)
-        .await?
-        .run(&words, None)
-        .await
+    Kubectl::new(environment, shape).await?.line(command).await
 }
 
-async fn wait_until_none_is_left(environment: &Environment, shape: &Shape) -> Result<()> {
+async fn wait_until_none_is_left(kubectl: &Kubectl<'_>) -> Result<()> {
     wait::until_ok(TIMEOUT, async || {
-        let left = kubectl(environment, shape, "get persistentvolumes --output=name").await?;
+        let left = kubectl.line("get persistentvolumes --output=name").await?;
         ensure!(left.is_empty(), "these remain: {left}");
         Ok(())
     })
@@ -66,7 +56,7 @@ async fn wait_until_none_is_left(environment: &Environment, shape: &Shape) -> Re
 
 /// The deletion of the cluster fails if a volume remains at the site.
 async fn finish(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    wait_until_none_is_left(environment, shape).await?;
+    wait_until_none_is_left(&Kubectl::new(environment, shape).await?).await?;
     invariants::hold(environment, shape).await?;
     steps::delete(environment, shape, progress).await
 }

@@ -3,21 +3,19 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, wait};
+use environment::{kubectl::Kubectl, wait};
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, kubectl, wait_until_none_is_left};
+use super::{TIMEOUT, wait_until_none_is_left};
 
-pub struct Records<'a> {
-    pub shape: &'a Shape,
+pub struct Records {
     acknowledged: BTreeSet<String>,
     /// The Node of the pod at the last check.
     pub node: String,
 }
 
-impl<'a> Records<'a> {
-    pub async fn start(environment: &Environment, shape: &'a Shape) -> Result<Self> {
-        let kubectl = Kubectl::new(environment, shape).await?;
+impl Records {
+    pub async fn start(kubectl: &Kubectl<'_>) -> Result<Self> {
         kubectl
             .run(
                 &["apply", "--filename=-"],
@@ -25,18 +23,16 @@ impl<'a> Records<'a> {
             )
             .await?;
         let mut records = Self {
-            shape,
             acknowledged: BTreeSet::new(),
             node: String::new(),
         };
-        records.check(environment).await?;
+        records.check(kubectl).await?;
         Ok(records)
     }
 
     /// Waits until the pod runs, and finds all records that it has ever printed on each volume.
-    pub async fn check(&mut self, environment: &Environment) -> Result<()> {
-        let shape = self.shape;
-        let run = async |command: &str| kubectl(environment, shape, command).await;
+    pub async fn check(&mut self, kubectl: &Kubectl<'_>) -> Result<()> {
+        let run = async |command: &str| kubectl.line(command).await;
         let contents = wait::until_ok(TIMEOUT, async || {
             ensure!(
                 !run("logs records-0 --since=3s").await?.is_empty(),
@@ -70,25 +66,29 @@ impl<'a> Records<'a> {
     }
 
     /// Moves the pod to another Node.
-    pub async fn drain(&mut self, environment: &Environment) -> Result<()> {
+    pub async fn drain(&mut self, kubectl: &Kubectl<'_>) -> Result<()> {
         let node = self.node.clone();
-        kubectl(
-            environment,
-            self.shape,
-            &format!("drain {node} --pod-selector=app=records"),
-        )
-        .await?;
-        self.check(environment).await?;
+        kubectl
+            .line(&format!("drain {node} --pod-selector=app=records"))
+            .await?;
+        self.check(kubectl).await?;
         ensure!(self.node != node, "the pod has not moved");
-        kubectl(environment, self.shape, &format!("uncordon {node}"))
-            .await
-            .map(drop)
+        kubectl.line(&format!("uncordon {node}")).await.map(drop)
+    }
+
+    /// Moves the pod from the only worker to the only control plane machine.
+    pub async fn drain_to_control_plane(&mut self, kubectl: &Kubectl<'_>) -> Result<()> {
+        const ROLE: &str = "node-role.kubernetes.io/control-plane";
+        let taint = format!("taint nodes --selector={ROLE} {ROLE}:NoSchedule");
+        kubectl.line(&format!("{taint}-")).await?;
+        self.drain(kubectl).await?;
+        kubectl.line(&taint).await.map(drop)
     }
 
     /// The claim, and the statistics of the kubelet, show the new size while the pod runs.
-    pub async fn expand(&self, environment: &Environment, file_system: &str) -> Result<()> {
+    pub async fn expand(&self, kubectl: &Kubectl<'_>, file_system: &str) -> Result<()> {
         let claims = format!("pvc {file_system}-records-0 raw-records-0");
-        let run = async |command: String| kubectl(environment, self.shape, &command).await;
+        let run = async |command: String| kubectl.line(&command).await;
         let larger = json!({"spec": {"resources": {"requests": {"storage": "2.5Gi"}}}});
         run(format!("patch {claims} --patch={larger}")).await?;
         wait::until_ok(TIMEOUT, async || {
@@ -114,13 +114,10 @@ impl<'a> Records<'a> {
         .await
     }
 
-    pub async fn delete(self, environment: &Environment) -> Result<()> {
-        kubectl(
-            environment,
-            self.shape,
-            "delete statefulset,pvc --all --wait=false",
-        )
-        .await?;
-        wait_until_none_is_left(environment, self.shape).await
+    pub async fn delete(self, kubectl: &Kubectl<'_>) -> Result<()> {
+        kubectl
+            .line("delete statefulset,pvc --all --wait=false")
+            .await?;
+        wait_until_none_is_left(kubectl).await
     }
 }
