@@ -115,9 +115,7 @@ async fn run(mut world: World) -> Done {
             story.replace(&worker, &format!("{worker}-next"));
         }
     }
-    world
-        .wait_until("converges", TIMEOUT, || story.check())
-        .await?;
+    story.converge().await?;
     checks::check_idle(&world).await
 }
 
@@ -209,16 +207,34 @@ impl Story<'_> {
     async fn reach(&self, effect: &str) -> Done {
         let claims = &self.storage.claims;
         self.storage.create_claim("first", 1, "w");
-        self.world
-            .wait_until("converges", TIMEOUT, || self.check())
-            .await?;
+        self.converge().await?;
         match effect {
+            "volumes-attach" => self.crowd().await?,
             "volumes-delete" => claims.delete(CLAIM, "first"),
             "volumes-grow" => self.expand(&claims.get(CLAIM, "first").unwrap_or_default()),
             "volumes-mark" => self.move_cluster().await,
             _ => {}
         }
         Ok(())
+    }
+
+    /// Attaches and releases more volumes than one VM may get calls in half a minute.
+    async fn crowd(&self) -> Done {
+        let names: Vec<_> = (0..15).map(|number| format!("many-{number}")).collect();
+        for name in &names {
+            self.storage.create_claim(name, 1, "w");
+        }
+        self.converge().await?;
+        for name in &names {
+            self.storage.claims.delete(CLAIM, name);
+        }
+        Ok(())
+    }
+
+    async fn converge(&self) -> Done {
+        self.world
+            .wait_until("converges", TIMEOUT, || self.check())
+            .await
     }
 
     fn expand(&self, claim: &Value) {

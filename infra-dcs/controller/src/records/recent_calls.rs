@@ -37,6 +37,14 @@ struct History {
     calls: HashMap<String, Repetitions>,
 }
 
+impl History {
+    /// Returns the time until the window has room for another call.
+    fn limit(&self, now: Timestamp) -> Option<SignedDuration> {
+        let oldest = self.times.iter().rev().nth(MAX_CALLS - 1)?;
+        Some(WINDOW - now.duration_since(*oldest).abs()).filter(SignedDuration::is_positive)
+    }
+}
+
 struct Repetitions {
     last: Timestamp,
     delay: SignedDuration,
@@ -60,13 +68,19 @@ impl RecentCalls {
         let history = by_object.get(object)?;
         let earlier = history.calls.get(call);
         let backoff = earlier.map(|earlier| earlier.delay - now.duration_since(earlier.last).abs());
-        let oldest = history.times.iter().rev().nth(MAX_CALLS - 1);
-        let limit = oldest.map(|oldest| WINDOW - now.duration_since(*oldest).abs());
-        let delay = backoff.max(limit).filter(SignedDuration::is_positive)?;
+        let delay = backoff
+            .max(history.limit(now))
+            .filter(SignedDuration::is_positive)?;
         Some(Delayed {
             delay: delay.unsigned_abs(),
             refusal: earlier.and_then(|earlier| earlier.refusal.clone()),
         })
+    }
+
+    /// Returns how long any call must wait, for a caller that has its own backoff.
+    pub fn limit(&self, object: &ObjectKey, now: Timestamp) -> Option<Duration> {
+        let limit = self.by_object.lock().get(object)?.limit(now)?;
+        Some(limit.unsigned_abs())
     }
 
     /// Remembers a call that has just ended, and the condition that reports its refusal.

@@ -75,7 +75,8 @@ pub(super) const CASES: &[Case] = &[
                 .merge(CLUSTER, "moved", json!({"spec": {"paused": false}}));
             Ok(())
         },
-    ),
+    )
+    .in_status(),
 ];
 
 /// The other cluster has no Node, and no status that would show its volumes.

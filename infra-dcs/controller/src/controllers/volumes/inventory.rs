@@ -17,6 +17,8 @@ use super::{
 pub(super) struct Node {
     pub name: String,
     pub vm: String,
+    /// Name of its `DCSMachine`.
+    pub machine: String,
     pub is_control_plane: bool,
     pub is_ready: bool,
     /// Whether its VM is being deleted. The controller of the machine then detaches all volumes.

@@ -259,6 +259,7 @@ impl VolumeReconciler {
             objects: &objects,
             client: &connection.client,
             quota: &self.quota,
+            recent_calls: &self.caches.recent_calls,
             clock: &*self.clock,
             may_act: &|| self.may_act(&key, &owner.management_cluster),
         };

@@ -10,6 +10,7 @@ use dcs_proto::{
     error::Reason,
     v1::{self, TaskState},
 };
+use kube::ResourceExt;
 use manager::ObjectKey;
 
 use super::{
@@ -30,6 +31,7 @@ pub(super) fn nodes(caches: &Caches, cluster: &ObjectKey) -> Vec<Node> {
         Some(Node {
             name: owner.node_name()?.to_owned(),
             vm: machine.spec.vm_urn.clone()?,
+            machine: machine.name_any(),
             is_control_plane: owner.is_control_plane(),
             is_ready: conditions.any(|found| found.type_ == "NodeReady" && found.status == "True"),
             is_ending: owner.is_ready_for_termination(),

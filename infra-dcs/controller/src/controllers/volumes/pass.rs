@@ -18,7 +18,9 @@ use super::{
     step::{Next, Plan},
     work::{Failure, Work},
 };
-use crate::{api::DCSCluster, controllers::quota::Quota, site::Site};
+use crate::{
+    api::DCSCluster, controllers::quota::Quota, records::recent_calls::RecentCalls, site::Site,
+};
 
 /// Time after which a pass leaves its worker to other clusters.
 const TURN: Duration = Duration::from_secs(10);
@@ -55,6 +57,7 @@ pub(super) struct Pass<'a> {
     pub objects: &'a Objects,
     pub client: &'a Client,
     pub quota: &'a Quota,
+    pub recent_calls: &'a RecentCalls,
     pub clock: &'a dyn Clock,
     /// Returns false once the cluster is paused or disputed.
     pub may_act: &'a (dyn Fn() -> bool + Sync),
@@ -83,7 +86,9 @@ impl Pass<'_> {
             owner: self.owner,
             site: &site,
             client: self.client,
+            nodes: self.nodes,
             quota: self.quota,
+            recent_calls: self.recent_calls,
             clock: self.clock,
             objects: self.objects,
             inventory,

@@ -15,7 +15,7 @@ const MAX_TASKS: usize = 8;
 /// Age from which a task is reported, and no longer keeps others from starting.
 pub(super) const SLOW_TASK: Duration = Duration::from_secs(60);
 /// Time for which a VM gets no call after it has refused one, for any volume.
-const VM_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const VM_PAUSE: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
@@ -43,10 +43,10 @@ impl Work {
             && (vm.is_none() || recent().all(|task| task.vm.as_deref() != vm))
     }
 
-    pub fn pause(&mut self, vm: Option<&str>, now: Duration) {
+    pub fn pause(&mut self, vm: Option<&str>, length: Duration, now: Duration) {
         self.pauses.retain(|_, end| now < *end);
         self.pauses
-            .extend(vm.map(|vm| (vm.to_owned(), now + VM_PAUSE)));
+            .extend(vm.map(|vm| (vm.to_owned(), now + length)));
     }
 
     pub fn progress(&mut self, key: RequestKey, now: Duration) -> &mut Progress {

@@ -13,12 +13,14 @@ use manager::{clock::Clock, with_cause};
 
 pub(super) use self::{cluster::announce, site::mark};
 use super::{
-    inventory::Inventory,
+    inventory::{Inventory, Node},
     objects::{Objects, Subject},
     step::{Next, Write},
     work::{Failure, Work},
 };
-use crate::{api::DCSCluster, controllers::quota::Quota, site::Site};
+use crate::{
+    api::DCSCluster, controllers::quota::Quota, records::recent_calls::RecentCalls, site::Site,
+};
 
 /// Names of all effects of this controller, for crash tests.
 pub const EFFECTS: &[&str] = &[
@@ -69,9 +71,11 @@ pub(super) struct Actor<'a> {
     pub infra: &'a DCSCluster,
     pub settings: &'a Volumes,
     pub owner: &'a v1::Owner,
+    pub nodes: &'a [Node],
     pub site: &'a Site,
     pub client: &'a Client,
     pub quota: &'a Quota,
+    pub recent_calls: &'a RecentCalls,
     pub clock: &'a dyn Clock,
     pub objects: &'a Objects,
     pub inventory: &'a Inventory,

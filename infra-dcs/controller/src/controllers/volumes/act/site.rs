@@ -6,7 +6,7 @@ use dcs_proto::{
     error::Reason,
     v1::{self, Volume},
 };
-use manager::fault;
+use manager::{ObjectKey, fault};
 
 use super::{Actor, Error};
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
             objects::Subject,
             parameters::Parameters,
             step::{Call, Write},
-            work::{Failure, Task, Work},
+            work::{Failure, Task, VM_PAUSE, Work},
         },
     },
     guest::zone_label,
@@ -48,13 +48,24 @@ impl Actor<'_> {
         subject: Subject<'_>,
         call: &Call<'_>,
     ) -> Result<(), Error> {
+        let machine = self.machine_of(call);
+        let limit = |machine| self.recent_calls.limit(machine, self.clock.now());
+        if let Some(delay) = machine.as_ref().and_then(limit) {
+            work.pause(call.vm(), delay, self.clock.monotonic());
+            let cause = "its VM has had many changes, and gets the next within half a minute";
+            return Err(Failure::new(cause).into());
+        }
         self.confirm(subject).await?;
         let answer = self.prepare_and_send(work, call).await?;
+        if let Some(machine) = &machine {
+            self.recent_calls
+                .insert(machine, "change a volume of pods", None, self.clock.now());
+        }
         let id = match answer {
             Ok(task) => Some(task.id),
             Err(error) if error.reason == Reason::OutcomeUnknown => None,
             Err(error) => {
-                work.pause(call.vm(), self.clock.monotonic());
+                work.pause(call.vm(), VM_PAUSE, self.clock.monotonic());
                 return Err(error.into());
             }
         };
@@ -73,6 +84,13 @@ impl Actor<'_> {
         };
         work.tasks.insert(volume.to_owned(), task);
         Ok(())
+    }
+
+    /// Returns the `DCSMachine` whose VM a call changes.
+    fn machine_of(&self, call: &Call<'_>) -> Option<ObjectKey> {
+        let vm = call.vm()?;
+        let node = self.nodes.iter().find(|node| node.vm == vm)?;
+        Some(ObjectKey::of(self.infra).with_name(&node.machine))
     }
 
     /// Returns the answer to the call. Fails if that was not sent.
