@@ -3,14 +3,15 @@
 //!
 //! The modules are listed in layers. A module never imports one of a later layer.
 
-// Checks and measurements.
+// Checks, measurements and requests.
 mod conformance;
 mod effects;
 mod invariants;
 mod measure;
+mod requests;
 pub mod tally;
 
-// Benchmarks with many machines. The scenarios upgrade their clusters as `fleet` does.
+// Benchmarks with many machines.
 pub mod dcs_bench;
 pub mod fleet;
 

@@ -2,16 +2,15 @@
 //! upstream's kubeadm providers.
 //!
 //! A run creates all clusters, eight at a time, and measures them while they are idle. Then it
-//! upgrades control planes and workers to the next patch release, adds and removes a worker,
-//! replaces a machine of every tenth cluster and disconnects a worker there, and deletes
-//! everything. Only the machines are simulated. Upstream's managers come from the same Go module as
-//! core and run with their own manifests and default flags, except that
-//! `KubeadmBootstrapFormatIgnition` is enabled.
+//! upgrades them to the next patch release, adds a worker, replaces a machine of every tenth
+//! cluster, removes the worker, disconnects another there, and deletes everything. Only the machines
+//! are simulated. Upstream's managers come from the same Go module as core and run with their own
+//! manifests and default flags, except for the feature gates that the class needs.
 //!
-//! The published manifests are used without a ClusterClass and with these changes: replica counts,
-//! pools of the needed size, the key algorithm of the templates, and no `controlPlaneHA`, because a
-//! compute cluster supports only twenty rules. The simulated site has enough capacity, and its
-//! tasks take a fiftieth of their usual time.
+//! The clusters are those of `examples/basic.yaml`, with the class `basalt-v1`, so the dry runs of
+//! core load the webhooks. A load balancer of the site serves their endpoints, because a network has
+//! only 255 VRRP router IDs. The simulated site has enough capacity, and its tasks take a fiftieth
+//! of their usual time.
 //!
 //! CPU time and memory come from `/proc`, requests of the managers from the audit log, and all
 //! others from the API server's metrics. Managers run without leader election, whose lease each
@@ -47,10 +46,7 @@ use xtask::{
 use plan::Plan;
 use record::{Pair, Run};
 
-pub use self::{
-    actions::{upgrade, upgrade_with},
-    statistics::Spread,
-};
+pub use self::statistics::Spread;
 
 /// Runs the benchmark and prints the results.
 pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Result<()> {

@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use environment::{
-    cluster::{LAST_LARGE_INDEX, Role, Shape},
+    cluster::{LAST_LARGE_INDEX, Role, Shape, Source},
+    edit, example,
     inventory::{IMAGE, add_capacity, add_image},
     network::Network,
     versions::patch_after,
@@ -58,6 +59,7 @@ impl Plan {
                 index,
                 control_plane,
                 workers,
+                source: Source::Class,
                 ..Shape::new(&name, version.to_owned(), network)
             }
         };
@@ -94,57 +96,25 @@ impl Plan {
         self.shapes.iter().map(balancer).collect()
     }
 
-    /// Returns the objects of a cluster without the namespace.
+    /// Returns the objects of a cluster's file. It lists the VM template of the upgrade too.
     pub fn objects(shape: &Shape) -> Result<Vec<Value>> {
-        let mut objects = shape.objects()?;
-        objects.retain(|object| object["kind"] != "Namespace");
-        for object in &mut objects {
-            match object["kind"].as_str() {
-                // A compute cluster supports only twenty rules.
-                Some("DCSCluster") => object["spec"]["controlPlaneHA"] = json!({"enabled": false}),
-                // The templates of a release have this algorithm. Without one, both projects spend
-                // most of their time on RSA keys.
-                Some("KubeadmControlPlane") => {
-                    let config = &mut object["spec"]["kubeadmConfigSpec"];
-                    config["clusterConfiguration"]["encryptionAlgorithm"] = json!("ECDSA-P256");
-                }
-                Some("DCSIpHostnamePool")
-                    if object["metadata"]["name"] == format!("{}-cp-pool", shape.name) =>
-                {
-                    let pool = object["spec"]["pool"]
-                        .as_array_mut()
-                        .context("a pool has no entries")?;
-                    pool.truncate(entries(shape));
-                }
-                // The published pool has three entries, and scaling adds a worker.
-                Some("DCSIpHostnamePool") if shape.workers > 2 => {
-                    shape.fill_pool(object, u16::try_from(shape.workers + 1)?)?;
-                }
-                _ => {}
-            }
+        let mut objects = example::in_namespace(&example::basic(shape)?, shape)?;
+        let next = patch_after(&shape.version)?;
+        let versions = json!([
+            {"kubernetes": shape.version, "vmTemplate": IMAGE},
+            {"kubernetes": next, "vmTemplate": format!("{IMAGE}-{next}")},
+        ]);
+        edit::set_variable(&mut objects, "versions", versions)?;
+        edit::pool(&mut objects, shape, Role::ControlPlane)?["spec"]["pool"]
+            .as_array_mut()
+            .context("a pool has no entries")?
+            .truncate(entries(shape));
+        // The example has four entries, and a rollout or scaling adds a worker.
+        if shape.workers > 2 {
+            let pool = edit::pool(&mut objects, shape, Role::Worker)?;
+            shape.fill_pool(pool, u16::try_from(shape.workers + 1)?)?;
         }
         Ok(objects)
-    }
-
-    /// Returns the machine template of a role for another Kubernetes version.
-    pub fn template_of(shape: &Shape, role: Role, version: &str) -> Result<Value> {
-        let part = if role == Role::ControlPlane {
-            "cp"
-        } else {
-            "worker"
-        };
-        let name = format!("{}-{part}-template", shape.name);
-        let is_template = |object: &Value| {
-            object["kind"] == "DCSMachineTemplate" && object["metadata"]["name"] == name
-        };
-        let mut template = Self::objects(shape)?
-            .into_iter()
-            .find(is_template)
-            .with_context(|| format!("no {name}"))?;
-        template["metadata"]["name"] = json!(format!("{name}-{version}"));
-        template["spec"]["template"]["spec"]["vmTemplateName"] =
-            json!(format!("{IMAGE}-{version}"));
-        Ok(template)
     }
 
     /// Adds hosts, storage and images for the fleet to an inventory.
@@ -161,15 +131,9 @@ impl Plan {
     }
 }
 
-/// Number of addresses of a control plane. Small ones need an additional address, because the new
-/// machine is created first.
+/// Number of addresses of a control plane. A rollout creates the new machine first.
 fn entries(shape: &Shape) -> usize {
-    let entries = if shape.control_plane < 3 {
-        shape.control_plane + 1
-    } else {
-        shape.control_plane
-    };
-    usize::try_from(entries).unwrap_or(usize::MAX)
+    usize::try_from(shape.control_plane + 1).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -185,7 +149,7 @@ mod tests {
         let plan = plan(1000, fleet::Shape::ThreeAndTwo);
         let balancers: std::collections::BTreeSet<String> = plan.balancers().into_iter().collect();
         assert_eq!(balancers.len(), 1000);
-        assert!(balancers.contains("10.77.1.0:6443=10.77.1.1,10.77.1.2,10.77.1.3"));
+        assert!(balancers.contains("10.77.1.0:6443=10.77.1.1,10.77.1.2,10.77.1.3,10.77.1.4"));
         assert!(u16::try_from(plan.shapes.len()).unwrap() <= environment::cluster::LAST_INDEX);
     }
 
@@ -205,12 +169,11 @@ mod tests {
             .iter()
             .map(|pool| pool["spec"]["pool"].as_array().unwrap().len())
             .collect();
-        assert_eq!(sizes, [2, 3], "control plane, workers");
+        assert_eq!(sizes, [2, 4], "control plane, workers");
         assert_eq!(
-            of("DCSCluster")[0]["spec"]["controlPlaneHA"]["enabled"],
-            false
+            of("Cluster")[0]["spec"]["topology"]["controlPlane"]["replicas"],
+            1
         );
-        assert!(of("Namespace").is_empty());
     }
 
     #[test]
@@ -241,21 +204,5 @@ mod tests {
             site["templates"][1],
             json!({"name": "basalt-node-v1.36.4", "cpus": 2})
         );
-    }
-
-    #[test]
-    fn upgrades_have_new_templates() {
-        let plan = plan(1, fleet::Shape::OneAndOne);
-        for (role, name) in [
-            (Role::ControlPlane, "fleet-0000-cp-template"),
-            (Role::Worker, "fleet-0000-worker-template"),
-        ] {
-            let template = Plan::template_of(&plan.shapes[0], role, &plan.next_version).unwrap();
-            assert_eq!(template["metadata"]["name"], format!("{name}-v1.36.4"));
-            assert_eq!(
-                template["spec"]["template"]["spec"]["vmTemplateName"],
-                "basalt-node-v1.36.4"
-            );
-        }
     }
 }

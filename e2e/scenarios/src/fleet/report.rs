@@ -7,7 +7,7 @@ use environment::providers::{BOOTSTRAP, CONTROL_PLANE, CORE, DCS};
 use super::{
     api_server::Counters,
     record::{Pair, Phase, Run},
-    run::{CREATE, IDLE, UPGRADES},
+    run::{CREATE, IDLE, UPGRADE},
     statistics::{Spread, number, percent},
 };
 use crate::measure::Requests;
@@ -42,9 +42,9 @@ pub fn one(run: &Run) -> String {
         ));
         text.push_str(&server(&idle.server));
     }
-    if let Some(upgrade) = upgrade(run) {
+    if let Some(upgrade) = run.phase(UPGRADE) {
         text.push_str("\nUpgrade:\n");
-        text.push_str(&costs(&upgrade, usize::from(run.clusters)));
+        text.push_str(&costs(upgrade, usize::from(run.clusters)));
     }
     if let Some(last) = run.phases.last() {
         text.push_str(&format!("\nFrom creation to {}:\n", last.name));
@@ -91,18 +91,8 @@ fn phases(run: &Run) -> String {
 
 /// Returns the sum of all phases.
 fn total(run: &Run) -> Phase {
-    sum(&run.phases)
-}
-
-/// Returns the sum of the phases of the upgrade, if the run has all of them.
-fn upgrade(run: &Run) -> Option<Phase> {
-    let phases: Option<Vec<_>> = UPGRADES.iter().map(|(name, _)| run.phase(name)).collect();
-    phases.map(sum)
-}
-
-fn sum<'a>(phases: impl IntoIterator<Item = &'a Phase>) -> Phase {
     let mut total = Phase::default();
-    for phase in phases {
+    for phase in &run.phases {
         total.seconds += phase.seconds;
         for (name, used) in &phase.processes {
             let sum = total.processes.entry(name.clone()).or_default();
@@ -356,33 +346,35 @@ pub fn compare(pairs: &[Pair]) -> String {
     row("watches: sent until available, MiB", &|run| {
         Some(mebibytes(create(run)?.server.watch_bytes()))
     });
-    compare_upgrades(&mut row);
+    compare_sums(&mut row, CREATE, "both", REPLACED);
+    compare_sums(&mut row, UPGRADE, "bootstrap", &[BOOTSTRAP.name]);
+    compare_sums(&mut row, UPGRADE, "control plane", &[CONTROL_PLANE.name]);
+    compare_sums(&mut row, UPGRADE, "both", REPLACED);
     text
 }
 
-fn compare_upgrades(row: &mut AddRow<'_>) {
-    row("upgrade: all, s", &|run| Some(upgrade(run)?.seconds));
-    let groups = [
-        ("bootstrap", &[BOOTSTRAP.name][..]),
-        ("control plane", &[CONTROL_PLANE.name]),
-        ("both", REPLACED),
-    ];
-    for (label, names) in groups {
-        row(&format!("upgrade: CPU of {label}, s"), &|run| {
-            let processes = upgrade(run)?.processes;
-            names
-                .iter()
-                .map(|name| Some(processes.get(*name)?.cpu_seconds))
-                .sum()
-        });
-        row(&format!("upgrade: writes of {label} per cluster"), &|run| {
-            let requests = upgrade(run)?.requests;
-            names
-                .iter()
-                .map(|name| Some(per_cluster(requests.get(*name)?, run.clusters.into())))
-                .sum()
-        });
-    }
+/// Compares what some managers need together in a phase.
+fn compare_sums(row: &mut AddRow<'_>, phase: &str, label: &str, names: &[&str]) {
+    let sum = |run: &Run, value: &dyn Fn(&Phase, &str) -> Option<f64>| -> Option<f64> {
+        let phase = run.phase(phase)?;
+        names.iter().map(|name| value(phase, name)).sum()
+    };
+    row(&format!("{phase}: CPU of {label}, s"), &|run| {
+        sum(run, &|phase, name| {
+            Some(phase.processes.get(name)?.cpu_seconds)
+        })
+    });
+    row(&format!("{phase}: peak of {label}, MiB"), &|run| {
+        sum(run, &|phase, name| {
+            Some(phase.processes.get(name)?.peak_mib)
+        })
+    });
+    row(&format!("{phase}: writes of {label} per cluster"), &|run| {
+        let clusters = usize::from(run.clusters);
+        sum(run, &|phase, name| {
+            Some(per_cluster(phase.requests.get(name)?, clusters))
+        })
+    });
 }
 
 fn per_cluster(requests: &Requests, clusters: usize) -> f64 {
@@ -520,27 +512,27 @@ pub mod tests {
     }
 
     #[test]
-    fn adds_the_phases_of_an_upgrade() {
+    fn compares_an_upgrade() {
         let upgraded = |mut run: Run| {
             let create = run.phases[0].clone();
-            run.phases.extend(UPGRADES.map(|(name, _)| Phase {
-                name: name.to_owned(),
-                ..create.clone()
-            }));
+            run.phases.push(Phase {
+                name: UPGRADE.to_owned(),
+                ..create
+            });
             run
         };
         let text = compare(&[Pair {
             basalt: upgraded(example(Managers::Basalt, 2.0)),
             upstream: upgraded(example(Managers::Upstream, 8.0)),
         }]);
-        assert_eq!(line(&text, "upgrade: all, s"), ["200.0", "200.0", "1.00"]);
+        assert_eq!(line(&text, "upgrade: all, s"), ["100.0", "100.0", "1.00"]);
         assert_eq!(
             line(&text, "upgrade: CPU of bootstrap, s"),
-            ["4.0", "16.0", "0.25"]
+            ["2.0", "8.0", "0.25"]
         );
         assert_eq!(
             line(&text, "upgrade: writes of bootstrap per cluster"),
-            ["50.0", "50.0", "1.00"]
+            ["25.0", "25.0", "1.00"]
         );
     }
 

@@ -39,11 +39,8 @@ pub const CREATE: &str = "create";
 /// Phase in which nothing is changed.
 pub const IDLE: &str = "idle";
 
-/// Phases of an upgrade of Kubernetes, and the machines that each replaces.
-pub const UPGRADES: [(&str, Role); 2] = [
-    ("upgrade control planes", Role::ControlPlane),
-    ("upgrade workers", Role::Worker),
-];
+/// Phase in which all machines are replaced by those of another version of Kubernetes.
+pub const UPGRADE: &str = "upgrade";
 
 /// Number of clusters that are changed at the same time.
 const CONCURRENT_CHANGES: usize = 8;
@@ -74,7 +71,8 @@ pub async fn run(
 ) -> Result<()> {
     let client = environment.management.client.clone();
     record.command_lines = command_lines(environment);
-    actions::create_namespace(&client, NAMESPACE).await?;
+    let first = plan.shapes.first().context("the fleet has no cluster")?;
+    actions::prepare(environment, first).await?;
     let watch = Watch::start(&client, NAMESPACE);
     let audit = Audit::from_now(environment.logs())?;
     let now = Instant::now();
@@ -108,20 +106,27 @@ pub async fn run(
     }
 
     let machines = plan.machines(plan.workers);
-    for (name, role) in UPGRADES {
-        let upgrade =
-            |client, shape| actions::upgrade(client, shape, role, plan.next_version.clone());
-        let is_done = |state: &State| state.upgraded(machines, role, &plan.next_version);
-        fleet.change(name, &all, upgrade, is_done).await?;
-    }
+    let upgrade = |client, shape| actions::upgrade(client, shape, plan.next_version.clone());
+    let is_upgraded = |state: &State| state.upgraded(machines, &plan.next_version);
+    fleet.change(UPGRADE, &all, upgrade, is_upgraded).await?;
     if options.upgrade_only {
         return Ok(());
     }
-    for (name, workers) in [("scale up", plan.workers + 1), ("scale down", plan.workers)] {
-        let scale = move |client, shape| actions::scale(client, shape, workers);
-        fleet.change(name, &all, scale, complete(workers)).await?;
-    }
-    fleet.remediate().await?;
+    let scale = |workers| move |client, shape| actions::scale(client, shape, workers);
+    let more = plan.workers + 1;
+    fleet
+        .change("scale up", &all, scale(more), complete(more))
+        .await?;
+    // The health check of the class does not replace the only worker.
+    fleet.remediate(more).await?;
+    fleet
+        .change(
+            "scale down",
+            &all,
+            scale(plan.workers),
+            complete(plan.workers),
+        )
+        .await?;
     fleet.disconnect_workers(complete(plan.workers)).await?;
     fleet
         .change("delete", &all, actions::delete, |state: &State| {
@@ -396,7 +401,7 @@ impl Fleet<'_> {
 
     /// Replaces a machine of some clusters: of the control plane if it has others, otherwise a
     /// worker.
-    async fn remediate(&mut self) -> Result<()> {
+    async fn remediate(&mut self, workers: u32) -> Result<()> {
         let role = if self.plan.control_plane >= 3 {
             Role::ControlPlane
         } else {
@@ -411,7 +416,7 @@ impl Fleet<'_> {
                 machine.with_context(|| format!("{name} has no {role:?} machine"))?,
             );
         }
-        let machines = self.plan.machines(self.plan.workers);
+        let machines = self.plan.machines(workers);
         let old: Vec<String> = failed.values().cloned().collect();
         let remediate = |client, shape: Shape| {
             let machine = failed.get(&shape.name).cloned().unwrap_or_default();
@@ -473,8 +478,7 @@ impl Fleet<'_> {
             .await
     }
 
-    /// Deletes objects that Cluster API does not own, and checks that the site has no VMs and
-    /// volumes of the fleet.
+    /// Deletes the pools, and checks that the site has no VMs and volumes of the fleet.
     async fn clean_up(&mut self) -> Result<()> {
         actions::clean_up(&self.client, NAMESPACE, TIMEOUT).await?;
         for kind in ["vms", "volumes"] {

@@ -128,11 +128,9 @@ impl State {
         done
     }
 
-    /// Returns complete clusters whose Machines of a role have this version.
-    pub fn upgraded(&self, machines: usize, role: Role, version: &str) -> BTreeSet<String> {
-        self.complete_without(machines, |machine| {
-            Role::of(machine) == role && machine.spec.version != version
-        })
+    /// Returns complete clusters whose Machines all have this version.
+    pub fn upgraded(&self, machines: usize, version: &str) -> BTreeSet<String> {
+        self.complete_without(machines, |machine| machine.spec.version != version)
     }
 
     /// Returns complete clusters without any of the old Machines.
@@ -231,13 +229,8 @@ mod tests {
         let mut state = state(&[("a", true, &[true, true])]);
         let a = BTreeSet::from(["a".to_owned()]);
         let none = BTreeSet::new();
-        assert_eq!(state.upgraded(2, Role::Worker, "v1"), a);
-        assert_eq!(state.upgraded(2, Role::Worker, "v2"), none);
-        assert_eq!(
-            state.upgraded(2, Role::ControlPlane, "v2"),
-            a,
-            "it has no control plane machine"
-        );
+        assert_eq!(state.upgraded(2, "v1"), a);
+        assert_eq!(state.upgraded(2, "v2"), none);
         let old = [state.machine("a", Role::Worker).unwrap()];
         assert_eq!(state.replaced(2, &old), none);
         state.machines.remove(0);

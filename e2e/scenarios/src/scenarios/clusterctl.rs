@@ -11,20 +11,23 @@ use cluster_api::v1beta2::Machine;
 use environment::{
     Environment, backup,
     cluster::{Role, Shape},
-    edit,
+    edit, inventory,
     kinds::{self, CONTROL_PLANE, POOL, TEMPLATE},
     process,
     steps::{self, is_available},
     versions, wait,
 };
 use k8s_openapi::api::core::v1::Namespace;
-use kube::{Api, ResourceExt, api::ListParams};
+use kube::{
+    Api, ResourceExt,
+    api::{ListParams, Patch},
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 use xtask::{fleet::Managers, progress::Progress};
 
 use super::identity;
-use crate::{fleet, invariants};
+use crate::{invariants, requests};
 
 /// Timeout for the upgrade of the machines of one role on a busy machine with two cores.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -392,16 +395,59 @@ pub async fn upgrade(
     progress: &Progress,
 ) -> Result<()> {
     let stage = progress.stage(format!("{role:?} machines of {} to {version}", shape.name));
-    fleet::upgrade(
-        environment.management.client.clone(),
-        shape.clone(),
-        role,
-        version.to_owned(),
-    )
-    .await?;
+    request_upgrade(environment, shape, role, version, json!({})).await?;
     wait_upgraded(environment, shape, role, version).await?;
     stage.done("");
     Ok(())
+}
+
+/// Gives the machines of a role a version, and a new template for it. `config` is merged into the
+/// `kubeadmConfigSpec` of a control plane in the same step.
+pub async fn request_upgrade(
+    environment: &Environment,
+    shape: &Shape,
+    role: Role,
+    version: &str,
+    config: Value,
+) -> Result<()> {
+    let client = &environment.management.client;
+    let part = match role {
+        Role::ControlPlane => "cp",
+        Role::Worker => "worker",
+    };
+    let name = format!("{}-{part}-template", shape.name);
+    let mut template = edit::find(&mut shape.objects()?, TEMPLATE.name, &name)?.take();
+    let reference = json!({"name": format!("{name}-{version}")});
+    template["metadata"]["name"] = reference["name"].clone();
+    template["spec"]["template"]["spec"]["vmTemplateName"] =
+        json!(format!("{}-{version}", inventory::IMAGE));
+    requests::create(client, &shape.namespace, template).await?;
+    let (kind, spec) = match role {
+        Role::ControlPlane => {
+            let spec = json!({
+                "version": version,
+                "machineTemplate": {"spec": {"infrastructureRef": reference}},
+                "kubeadmConfigSpec": config,
+            });
+            (CONTROL_PLANE, spec)
+        }
+        Role::Worker => {
+            let machine = json!({"version": version, "infrastructureRef": reference});
+            (
+                kinds::MACHINE_DEPLOYMENT,
+                json!({"template": {"spec": machine}}),
+            )
+        }
+    };
+    let patch = Patch::Merge(json!({"spec": spec}));
+    requests::patch(
+        client,
+        &shape.namespace,
+        kind,
+        &shape.group_name(role),
+        &patch,
+    )
+    .await
 }
 
 async fn wait_upgraded(

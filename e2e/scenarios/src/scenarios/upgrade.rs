@@ -16,7 +16,7 @@ use tokio::process::Command;
 use xtask::{progress::Progress, toolchain};
 
 use super::{clusterctl, workload};
-use crate::{fleet, invariants};
+use crate::invariants;
 
 /// Timeout for the creation of the cluster, and for the upgrade of each role.
 const TIMEOUT: Duration = Duration::from_secs(1200);
@@ -115,18 +115,11 @@ async fn upgrade(environment: &mut Environment, shape: &Shape, progress: &Progre
         "control plane of {} to {}",
         shape.name, shape.version
     ));
-    let client = environment.management.client.clone();
     let etcd = json!({
         "clusterConfiguration": {"etcd": {"local": {"imageTag": format!("{}-0", etcd_version()?)}}},
     });
-    fleet::upgrade_with(
-        client,
-        shape.clone(),
-        Role::ControlPlane,
-        shape.version.clone(),
-        Some(etcd),
-    )
-    .await?;
+    clusterctl::request_upgrade(environment, shape, Role::ControlPlane, &shape.version, etcd)
+        .await?;
     let object = [
         format!("--namespace={}", shape.namespace),
         format!("kubeadmcontrolplane/{}-control-plane", shape.name),
