@@ -4,6 +4,7 @@ metadata: {name: ext4}
 provisioner: dcs.infrastructure.cluster.x-k8s.io
 parameters: {csi.storage.k8s.io/fstype: ext4, provisioning: Thin}
 mountOptions: [noatime]
+allowVolumeExpansion: true
 ---
 # It prints each record when all three volumes have it.
 apiVersion: apps/v1
