@@ -46,15 +46,18 @@ impl TestPrograms {
         Self::build("all", &["--tests"], progress)
     }
 
-    /// Returns a command for each test program. Builds them if necessary.
-    pub fn all(&self, progress: &Progress) -> Result<Vec<Command>> {
+    /// Returns a name and a command for each test program. Builds them if necessary.
+    pub fn all(&self, progress: &Progress) -> Result<Vec<(String, Command)>> {
         if self.built.is_empty() {
             return Self::build_all(progress)?.all(progress);
         }
         let in_its_crate = |artifact: &Artifact| {
             let mut tests = Command::new(&artifact.executable);
-            tests.current_dir(artifact.manifest_path.with_file_name(""));
-            tests
+            let folder = artifact.manifest_path.with_file_name("");
+            tests.current_dir(&folder);
+            // Several crates have a program with the same name.
+            let folder = folder.file_name().unwrap_or_default().display();
+            (format!("{folder}/{}", artifact.target.name), tests)
         };
         Ok(self.built.iter().map(in_its_crate).collect())
     }

@@ -4,6 +4,7 @@ use std::{
     fs, panic,
     path::PathBuf,
     process::{self, Command},
+    sync::{Mutex, PoisonError},
     thread,
     time::Instant,
 };
@@ -42,6 +43,9 @@ const MEMORY_ENVIRONMENTS: &[&str] = &["memory-1", "memory-2", "memory-3", "memo
 /// The same for real nodes, which need more CPU time. Only `--soak` has enough scenarios for both,
 /// and each needs two cores.
 const NODE_ENVIRONMENTS: &[&str] = &["test-1", "test-2"];
+
+/// Programs with unit tests that run at the same time. The longest ones mostly wait.
+const UNIT_LANES: usize = 3;
 
 /// Garbage collection of API servers and other Go programs. They use most of the CPU time of a run.
 const GO_SETTINGS: [(&str, &str); 2] = [("GOGC", "400"), ("GOMEMLIMIT", "1536MiB")];
@@ -181,12 +185,17 @@ impl Tiers<'_> {
     }
 
     fn unit(&self) -> Result<Tally> {
-        let mut tally = Tally::default();
-        for mut tests in self.programs.all(self.progress)? {
-            self.progress.line(command::display(&tests));
-            tally += self.run_tests(tests.args(&self.options.filter))?;
-        }
-        Ok(tally)
+        let queue = Mutex::new(self.programs.all(self.progress)?.into_iter());
+        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        in_threads(0..UNIT_LANES, |_| {
+            let mut tally = Tally::default();
+            while let Some((name, mut tests)) = next() {
+                tests.args(&self.options.filter);
+                let prefix = format!("{name}  ");
+                tally += watch(&mut tests, &prefix, cargo_tally, self.progress)?;
+            }
+            Ok(tally)
+        })
     }
 
     fn simulation(&self) -> Result<Tally> {
@@ -367,25 +376,9 @@ impl Tiers<'_> {
                 self.progress,
             )
         };
-        let tallies: Vec<_> = thread::scope(|scope| {
-            let running: Vec<_> = environments
-                .iter()
-                .map(|environment| scope.spawn(|| run(environment)))
-                .collect();
-            running
-                .into_iter()
-                .map(|run| {
-                    run.join()
-                        .unwrap_or_else(|cause| panic::resume_unwind(cause))
-                })
-                .collect()
-        });
+        let total = in_threads(environments.iter().copied(), run);
         fs::remove_dir_all(&shared)?;
-        let mut total = Tally::default();
-        for tally in tallies {
-            total += tally?;
-        }
-        Ok(total)
+        total
     }
 
     /// Returns a command that runs the tests of a program that cargo ignores, because they need
@@ -408,4 +401,21 @@ impl Tiers<'_> {
     pub fn run_tests(&self, tests: &mut Command) -> Result<Tally> {
         watch(tests, "", cargo_tally, self.progress)
     }
+}
+
+/// Runs tests in one thread for each lane, and adds up the results.
+fn in_threads<T: Send>(
+    lanes: impl Iterator<Item = T>,
+    run: impl Fn(T) -> Result<Tally> + Sync,
+) -> Result<Tally> {
+    thread::scope(|scope| {
+        let running: Vec<_> = lanes.map(|lane| scope.spawn(|| run(lane))).collect();
+        let mut total = Tally::default();
+        for lane in running {
+            total += lane
+                .join()
+                .unwrap_or_else(|cause| panic::resume_unwind(cause))?;
+        }
+        Ok(total)
+    })
 }
