@@ -118,7 +118,7 @@ pub fn architectures(selected: &[Architecture]) -> Result<Vec<Architecture>> {
 /// They are always built together. How Cargo compiles a library depends on all selected programs,
 /// so another selection would give a provider another image.
 pub fn build_products(architecture: Architecture, progress: &Progress) -> Result<PathBuf> {
-    Ok(build(&products(), &["--release"], architecture, progress)?.join("release"))
+    build(&products(), &[], architecture, progress)
 }
 
 /// Returns the names of the programs of the product.
@@ -135,20 +135,35 @@ pub fn build_native_products(progress: &Progress) -> Result<PathBuf> {
     build_products(native, progress)
 }
 
-/// Builds programs of the test platform, and returns their directory. They enable other features of
-/// the libraries, so optimizing them would double the time of a release.
+/// Builds programs of the test platform from the libraries of the products, and returns their
+/// directory.
 pub fn build_test_programs(
     names: &[&str],
     architecture: Architecture,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    let arguments = ["--workspace", "--profile=demo"];
-    Ok(build(names, &arguments, architecture, progress)?.join("demo"))
+    // These would enable further features of the libraries, which Cargo would then compile again.
+    let excluded = ["e2e", "reference", "simulation"];
+    let unoptimized = [
+        "dcs-simulator",
+        "environment",
+        "guest-platform",
+        "kube-model",
+        "memory-guests",
+        "minijinja",
+        "xtask",
+    ];
+    let mut arguments = vec!["--workspace".to_owned()];
+    arguments.extend(excluded.map(|name| format!("--exclude={name}")));
+    arguments.extend(
+        unoptimized.map(|name| format!("--config=profile.release.package.{name}.opt-level=0")),
+    );
+    build(names, &arguments, architecture, progress)
 }
 
 fn build(
     names: &[&str],
-    arguments: &[&str],
+    arguments: &[String],
     architecture: Architecture,
     progress: &Progress,
 ) -> Result<PathBuf> {
@@ -164,7 +179,7 @@ fn build(
         .map(|(from, to)| format!("-ffile-prefix-map={from}={to}"));
     let mut cargo = command::cargo();
     cargo
-        .args(["build", "--locked", "--target", target])
+        .args(["build", "--locked", "--release", "--target", target])
         .args(arguments)
         .env("CARGO_INCREMENTAL", "0")
         .env(
@@ -189,7 +204,7 @@ fn build(
     }
     command::run(&mut cargo, &stage)?;
     stage.done("");
-    Ok(paths::target().join(target))
+    Ok(paths::target().join(target).join("release"))
 }
 
 /// Returns the flags of rustc. The linker compiles the file, and must then search the C library

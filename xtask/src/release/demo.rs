@@ -1,6 +1,10 @@
 //! The archive of the demo, which shows a cluster of memory guests without Rust, Go or a checkout.
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::Result;
 use xtask::{
@@ -30,12 +34,17 @@ const FILES: [&str; 7] = [
     "examples/basic.yaml",
 ];
 
+/// Builds the Go programs that are not in the cache, and returns a directory with all of them.
+pub fn go_programs(progress: &Progress) -> Result<PathBuf> {
+    Selection::new(Needs::default(), Build::Debug, None)?.provide(progress)
+}
+
 /// Writes the archive for the architecture of this machine.
 pub fn write(output: &Path, architecture: Architecture, progress: &Progress) -> Result<()> {
     let products = providers::programs(&PROVIDERS);
     let of_products = binaries::build_products(architecture, progress)?;
     let of_tests = binaries::build_test_programs(&TEST_PROGRAMS, architecture, progress)?;
-    let of_go = Selection::new(Needs::default(), Build::Debug, None)?.provide(progress)?;
+    let of_go = go_programs(progress)?;
 
     let stage = progress.stage("archive of the demo");
     let parent = tempfile::tempdir_in(paths::target())?;

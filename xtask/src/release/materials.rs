@@ -83,13 +83,18 @@ fn tool(progress: &Progress) -> Result<PathBuf> {
                 "install",
                 "cargo-cyclonedx",
                 "--locked",
+                // It runs for seconds, and optimizing it would take minutes.
+                "--debug",
                 "--version",
                 VERSION,
                 "--root",
             ])
             .arg(&directory);
         // In a shared directory, its build would make the next release compile the providers again.
-        install.env_remove("CARGO_TARGET_DIR");
+        install
+            .env_remove("CARGO_TARGET_DIR")
+            .env("CARGO_PROFILE_DEV_DEBUG", "false")
+            .env("CARGO_INCREMENTAL", "0");
         command::run(&mut install, &stage)?;
         stage.done(VERSION);
     }

@@ -15,6 +15,7 @@ mod options;
 use std::{
     fs,
     path::{self, Path},
+    thread,
 };
 
 use anyhow::{Context, Result, ensure};
@@ -79,8 +80,19 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
         kubectl: &toolchain::kubectl(progress)?,
     };
     let pending = select(options, &repository, progress)?;
+    let has_demo = options.providers.is_empty() && !options.without_demo;
+    let demo = architectures
+        .iter()
+        .find(|architecture| has_demo && architecture.is_native());
     if !options.manifests_only {
-        write_images(&pending, &output, &architectures, options, progress)?;
+        thread::scope(|scope| {
+            // These builds have a low priority, and take the cores that the images leave idle. If
+            // one fails, the demo repeats it and reports the error.
+            if demo.is_some() {
+                scope.spawn(|| demo::go_programs(progress));
+            }
+            write_images(&pending, &output, &architectures, options, progress)
+        })?;
     }
     // The manifests name the digests of the images. So a version that has manifests is complete.
     let stage = progress.stage("manifests");
@@ -96,11 +108,7 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
     repository::write_configuration(&output)?;
     stage.done(output.display().to_string());
 
-    let native = architectures
-        .iter()
-        .find(|architecture| architecture.is_native());
-    if let Some(&native) = native.filter(|_| options.providers.is_empty() && !options.without_demo)
-    {
+    if let Some(&native) = demo {
         demo::write(&output, native, progress)?;
     }
     checksums::write(&output)?;
