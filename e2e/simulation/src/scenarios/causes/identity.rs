@@ -70,14 +70,35 @@ pub(super) const CASES: &[Case] = &[
             if !problem.message.contains("/moved are not listed") {
                 return Err(Violation::new("cause", problem.message.clone()));
             }
-            story
-                .store()
-                .merge(CLUSTER, "moved", json!({"spec": {"paused": false}}));
+            resume_moved_cluster(story);
+            Ok(())
+        },
+    )
+    .in_status(),
+    Case::running(
+        DCS_CLUSTER,
+        "VolumesWaiting",
+        claim_beside_restored_cluster,
+        |story, _| {
+            resume_moved_cluster(story);
             Ok(())
         },
     )
     .in_status(),
 ];
+
+fn resume_moved_cluster(story: &Story<'_>) {
+    let resumed = json!({"spec": {"paused": false}});
+    story.store().merge(CLUSTER, "moved", resumed);
+}
+
+/// The status of the other cluster still has a volume that was deleted after the snapshot.
+fn claim_beside_restored_cluster(story: &Story<'_>) -> bool {
+    let has_claimed = claim_beside_moved_cluster(story);
+    let old = json!({"volumes": {"count": 1, "totalGB": 1000}});
+    story.store().merge_status(DCS_CLUSTER, "moved", old);
+    has_claimed
+}
 
 /// The other cluster has no Node, and no status that would show its volumes.
 fn claim_beside_moved_cluster(story: &Story<'_>) -> bool {

@@ -1,9 +1,12 @@
-//! Decides which machines are replacements.
+//! Decides which machines are replacements, and what counts against a request.
+
+use std::collections::BTreeMap;
 
 use dcs_api::{
     identity::{Amounts, TotalLimits},
     limits::check_totals,
 };
+use manager::ObjectKey;
 
 /// The machines of a control plane or deployment, without those that are being deleted.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,6 +45,20 @@ impl GroupSize {
 /// without this rule, each replacement could add a VM for good.
 pub(super) fn may_replace(limits: TotalLimits, used: Amounts, has_retained_vms: bool) -> bool {
     !has_retained_vms || check_totals("", limits, Amounts::default(), used).is_ok()
+}
+
+/// Returns the first cluster with which a request would not fit if each used its whole limit.
+pub(super) fn taking_room(
+    limits: TotalLimits,
+    mut used: Amounts,
+    request: Amounts,
+    unlisted: BTreeMap<ObjectKey, Amounts>,
+) -> Option<ObjectKey> {
+    unlisted.into_iter().find_map(|(cluster, limit)| {
+        used = used.plus(limit);
+        let has_room = check_totals("", limits, used, request).is_ok();
+        (!has_room).then_some(cluster)
+    })
 }
 
 #[cfg(test)]

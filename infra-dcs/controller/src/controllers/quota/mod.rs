@@ -128,16 +128,13 @@ impl Quota {
         // a site that cannot list volumes would then keep them from being repaired.
         if request.is_for_pods {
             usage.unlisted.remove(&ObjectKey::of(infra));
-            let mut possible = usage.total();
-            for (cluster, limit) in usage.unlisted {
-                possible = possible.plus(limit);
-                check_totals(&name, limits, possible, request.size).map_err(|_| {
-                    format!(
-                        "the volumes of DCSCluster {cluster} are not listed yet, so all of its \
-                         volumes.totalGB counts for DCSClusterIdentity {name}; resume that cluster, \
-                         or lower its limit"
-                    )
-                })?;
+            let used = usage.total();
+            if let Some(cluster) = decide::taking_room(limits, used, request.size, usage.unlisted) {
+                return Err(format!(
+                    "the volumes of DCSCluster {cluster} are not listed yet, so all of its \
+                     volumes.totalGB counts for DCSClusterIdentity {name}; resume that cluster, or \
+                     lower its limit"
+                ));
             }
         }
         reservations.insert(

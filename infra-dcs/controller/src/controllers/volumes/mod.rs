@@ -20,7 +20,11 @@ mod tests;
 mod watches;
 mod work;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use cluster_api::{conditions::ConditionUpdate, paused};
 use dcs_api::volumes::Volumes;
@@ -72,6 +76,8 @@ pub struct VolumeReconciler {
     statuses: Enqueuer,
     enqueuer: DeferredEnqueuer,
     memories: Mutex<HashMap<ObjectKey, Memory>>,
+    /// The clusters whose volumes were counted since this process may change them.
+    counted: Mutex<HashSet<ObjectKey>>,
 }
 
 /// What is kept of a cluster between its reconciles.
@@ -149,6 +155,7 @@ impl VolumeReconciler {
             statuses,
             enqueuer: DeferredEnqueuer::default(),
             memories: Mutex::default(),
+            counted: Mutex::default(),
         }
     }
 
@@ -190,17 +197,16 @@ impl VolumeReconciler {
         })
     }
 
-    /// Finds the usage of a cluster whose status lacks it, as after a move. The other clusters of
-    /// its identity wait for that, so it needs neither a Node nor an API server. Returns the delay
-    /// of another attempt.
+    /// Finds the usage of a cluster that has no Node or does not answer. A move drops the usage in
+    /// the status, a restore brings an old one back, and the other clusters of its identity depend
+    /// on it. Returns the delay of another attempt.
     async fn count(
         &self,
         infra: &DCSCluster,
         cluster: &ObjectKey,
     ) -> Result<Option<Duration>, ReconcileError> {
         let key = ObjectKey::of(infra);
-        let mut report = self.caches.volume_reports.of(infra);
-        if report.usage.is_some() {
+        if self.counted.lock().contains(&key) {
             return Ok(None);
         }
         // The DCSCluster reports a missing login or a silent site.
@@ -216,9 +222,12 @@ impl VolumeReconciler {
                 return Ok(Some(RECOUNT));
             }
         }
+        let mut report = self.caches.volume_reports.of(infra);
         report.usage = Some(inventory.listed());
-        self.caches.volume_reports.replace(infra, report);
-        self.statuses.enqueue(key);
+        if self.caches.volume_reports.replace(infra, report) {
+            self.statuses.enqueue(key.clone());
+        }
+        self.counted.lock().insert(key);
         Ok(None)
     }
 
@@ -353,6 +362,7 @@ impl VolumeReconciler {
     /// Drops the report too, for a cluster that is gone or has no volumes.
     fn forget(&self, key: &ObjectKey) -> Outcome {
         self.caches.volume_reports.remove(key);
+        self.counted.lock().remove(key);
         self.rest(key)
     }
 }
@@ -366,6 +376,7 @@ impl Reconciler for VolumeReconciler {
             return Ok(self.forget(key));
         };
         if !self.may_act(key, &self.management.uid().await?) {
+            self.counted.lock().remove(key);
             return Ok(self.rest(key));
         }
         let not_before = self
@@ -379,9 +390,9 @@ impl Reconciler for VolumeReconciler {
         if !delay.is_zero() {
             return Ok(Outcome::Requeue(delay));
         }
-        let recount = self.count(&infra, &cluster).await?;
         let nodes = observe::nodes(&self.caches, &cluster);
         if nodes.is_empty() {
+            let recount = self.count(&infra, &cluster).await?;
             return Ok(self.rest(key).requeue_within(recount));
         }
         let mut memory = self.memories.lock().remove(key).unwrap_or_default();
@@ -392,7 +403,11 @@ impl Reconciler for VolumeReconciler {
             Some(summary) => self.report(&infra, summary, &mut memory),
             None => Outcome::Requeue(PAUSE),
         });
+        let is_disconnected = memory.connection.is_none();
         self.memories.lock().insert(key.clone(), memory);
+        if is_disconnected {
+            self.count(&infra, &cluster).await?;
+        }
         outcome
     }
 }

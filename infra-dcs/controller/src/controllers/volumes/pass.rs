@@ -247,6 +247,7 @@ impl Pass<'_> {
 
 /// Returns the delay after which a request or a task needs another pass, even without an event.
 fn next_pass(plans: &[Plan<'_>], work: &Work, now: Duration) -> Option<Duration> {
+    let until = |time: Duration| time.saturating_sub(now).max(NEXT_TURN);
     let mut delays = Vec::new();
     for (subject, next) in plans {
         let Some(progress) = work.requests.get(&subject.key()) else {
@@ -255,8 +256,9 @@ fn next_pass(plans: &[Plan<'_>], work: &Work, now: Duration) -> Option<Duration>
         let age = now.saturating_sub(progress.since);
         delays.extend((age < PATIENCE).then_some(PATIENCE));
         match next {
-            Next::Write(_) | Next::Call(_) => {
-                delays.push(progress.not_before.saturating_sub(now).max(NEXT_TURN));
+            Next::Write(_) => delays.push(until(progress.not_before)),
+            Next::Call(call) => {
+                delays.push(until(progress.not_before.max(work.end_of_pause(call.vm()))));
             }
             Next::Wait(_) => delays.push((age / 4).clamp(FRESH, RECENT)),
             Next::InProgress | Next::Blocked(_) => {}

@@ -36,11 +36,15 @@ impl Work {
                 .filter(|task| now < task.since + SLOW_TASK)
         };
         !self.tasks.contains_key(volume)
-            && vm
-                .and_then(|vm| self.pauses.get(vm))
-                .is_none_or(|end| now >= *end)
+            && now >= self.end_of_pause(vm)
             && recent().count() < MAX_TASKS
             && (vm.is_none() || recent().all(|task| task.vm.as_deref() != vm))
+    }
+
+    /// Returns the time from which a VM may get calls again.
+    pub fn end_of_pause(&self, vm: Option<&str>) -> Duration {
+        let end = vm.and_then(|vm| self.pauses.get(vm));
+        end.copied().unwrap_or_default()
     }
 
     pub fn pause(&mut self, vm: Option<&str>, length: Duration, now: Duration) {
