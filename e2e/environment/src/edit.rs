@@ -67,6 +67,12 @@ pub fn group_pointer(role: Role) -> &'static str {
     }
 }
 
+/// Returns a JSON patch that sets the number of machines in a Cluster with a class.
+pub fn replicas_patch(role: Role, replicas: u32) -> Value {
+    let path = format!("{}/replicas", group_pointer(role));
+    json!([{"op": "replace", "path": path, "value": replicas}])
+}
+
 /// Sets a variable of the class.
 pub fn set_variable(objects: &mut [Value], name: &str, value: Value) -> Result<()> {
     set(

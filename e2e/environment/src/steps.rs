@@ -335,9 +335,7 @@ pub async fn set_replicas(
     replicas: u32,
 ) -> Result<()> {
     if shape.source == Source::Class {
-        let path = format!("{}/replicas", edit::group_pointer(role));
-        let patch = json!([{"op": "replace", "path": path, "value": replicas}]);
-        return patch_cluster(environment, shape, &patch).await;
+        return patch_cluster(environment, shape, &edit::replicas_patch(role, replicas)).await;
     }
     let kind = match role {
         Role::ControlPlane => kinds::CONTROL_PLANE,

@@ -16,7 +16,7 @@ use kube::{
     Api, Client,
     api::{DeleteParams, ListParams, Patch, PostParams},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::plan::Plan;
 use crate::requests;
@@ -62,24 +62,19 @@ pub async fn create(client: Client, shape: Shape) -> Result<()> {
 
 /// Changes the number of workers.
 pub async fn scale(client: Client, shape: Shape, workers: u32) -> Result<()> {
-    let path = format!("{}/replicas", edit::group_pointer(Role::Worker));
-    let patch = json!([{"op": "replace", "path": path, "value": workers}]);
-    let patch = Patch::Json(serde_json::from_value(patch)?);
-    requests::patch(
-        &client,
-        &shape.namespace,
-        kinds::CLUSTER,
-        &shape.name,
-        &patch,
-    )
-    .await
+    let patch = edit::replicas_patch(Role::Worker, workers);
+    patch_cluster(&client, &shape, Patch::Json(serde_json::from_value(patch)?)).await
 }
 
 /// Sets the version of Kubernetes. Core then upgrades the control plane, and after it the workers.
 pub async fn upgrade(client: Client, shape: Shape, version: String) -> Result<()> {
     let patch = Patch::Merge(json!({"spec": {"topology": {"version": version}}}));
+    patch_cluster(&client, &shape, patch).await
+}
+
+async fn patch_cluster(client: &Client, shape: &Shape, patch: Patch<Value>) -> Result<()> {
     requests::patch(
-        &client,
+        client,
         &shape.namespace,
         kinds::CLUSTER,
         &shape.name,

@@ -2,14 +2,17 @@
 
 use anyhow::{Result, ensure};
 use environment::{Environment, wait};
-use serde_json::json;
 use xtask::progress::Progress;
 
 use super::{
     steps::{DOWN, RESCUE, TIMEOUT, UP, rotate, shell},
     workstation::{ARCHIVE, Workstation},
 };
-use crate::scenarios::{private_registry::Login, seeds, volumes::records::Records};
+use crate::scenarios::{
+    private_registry::Login,
+    seeds,
+    volumes::records::{Records, claim},
+};
 
 #[derive(Debug)]
 enum Case {
@@ -53,17 +56,7 @@ async fn rollback(workstation: &Workstation<'_>, records: &mut Records) -> Resul
     records
         .drain_to_control_plane(&workstation.client())
         .await?;
-    let claim = json!({
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "later"},
-        "spec": {
-            "storageClassName": "ext4",
-            "accessModes": ["ReadWriteOnce"],
-            "resources": {"requests": {"storage": "7Gi"}},
-        },
-    });
-    workstation.create(&claim).await?;
+    workstation.create(&claim("later", "7Gi")).await?;
     workstation
         .kubectl("wait pvc/later --for=jsonpath={.status.phase}=Bound --timeout=2m")
         .await?;

@@ -9,7 +9,11 @@ use reqwest::Method;
 use serde_json::json;
 use xtask::{fleet::Managers, progress::Progress};
 
-use super::{TIMEOUT, finish, kubectl, records::Records, switch_on};
+use super::{
+    TIMEOUT, finish, kubectl,
+    records::{Records, claim},
+    switch_on,
+};
 use crate::scenarios::{
     nodes,
     outages::{in_portal, why},
@@ -145,16 +149,7 @@ async fn claim_too_much(
     progress: &Progress,
 ) -> Result<()> {
     const CURE: &str = "raise volumes.totalGB";
-    let claim = json!({
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "large"},
-        "spec": {
-            "storageClassName": "ext4",
-            "accessModes": ["ReadWriteOnce"],
-            "resources": {"requests": {"storage": "1Ti"}},
-        },
-    });
+    let claim = claim("large", "1Ti");
     Kubectl::new(environment, shape)
         .await?
         .run(

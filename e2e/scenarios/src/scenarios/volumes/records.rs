@@ -8,6 +8,20 @@ use serde_json::{Value, json};
 
 use super::{TIMEOUT, wait_until_none_is_left};
 
+/// Returns a further claim of the class `ext4`.
+pub fn claim(name: &str, size: &str) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": name},
+        "spec": {
+            "storageClassName": "ext4",
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": size}},
+        },
+    })
+}
+
 pub struct Records {
     acknowledged: BTreeSet<String>,
     /// The Node of the pod at the last check.
