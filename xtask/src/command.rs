@@ -96,9 +96,14 @@ pub fn run_for_output(command: &mut Command, stage: &Stage) -> Result<String> {
         let tail = kept.len().saturating_sub(KEPT_LINES);
         // Summaries show only the first line of an error.
         let last_line = kept.last().map_or("", |line| line.trim());
+        // Cargo's messages in JSON would bury the cause.
+        let text: Vec<_> = out
+            .lines()
+            .filter(|line| !line.starts_with(r#"{"reason":"#))
+            .collect();
         bail!(
             "`{shown}` ended with {status}: {last_line}\n{}\n{}",
-            out.trim_end(),
+            text.join("\n"),
             kept[tail..].join("\n")
         );
     }
@@ -157,6 +162,14 @@ mod tests {
         shell.env("LC_ALL", "zh_CN.UTF-8").env("LANGUAGE", "zh_CN");
         let locale = output(shell.args(["-c", "echo $LC_ALL $LANGUAGE"])).unwrap();
         assert_eq!(locale.trim(), PLAIN_LOCALE);
+    }
+
+    #[test]
+    fn an_error_has_the_output_without_the_messages_of_cargo() {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"echo cause; printf '{"reason":"%s"}' $0; false"#]);
+        let error = run(shell.arg("fresh"), &Progress::default().stage("cargo")).unwrap_err();
+        assert!(error.to_string().ends_with("\ncause\n"), "{error}");
     }
 
     #[test]
