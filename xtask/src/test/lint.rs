@@ -5,13 +5,11 @@ use std::{fs, path::PathBuf, process::Command};
 use anyhow::Result;
 use xtask::{command, packages, paths, progress::Progress};
 
-use super::tally::Tally;
+use super::{clippy, tally::Tally};
 use crate::{generate, version};
 
 /// Oldest version of Rust that builds the workspace.
 const MINIMUM_RUST: &str = env!("CARGO_PKG_RUST_VERSION");
-/// The version of Rust whose rustfmt and Clippy judge the code. Other versions have other opinions.
-const LINT_RUST: &str = include_str!("../../../.ci/rust-version").trim_ascii();
 
 /// Runs the checks of `--quick`. Those whose program is not installed are skipped.
 pub fn quick_checks(progress: &Progress) -> Tally {
@@ -23,41 +21,25 @@ pub fn quick_checks(progress: &Progress) -> Tally {
     let deny = ["deny", "--locked", "check", "bans", "licenses", "sources"];
     let mut tally = check("versions", version::check_all());
     tally += check("generated files", generate::run(true, progress));
-    tally += style(progress);
+    tally += formatting(progress);
     tally += with_program("shellcheck", &shellcheck);
     tally += with_program("cargo-deny", &|| cargo(&deny, progress));
     tally += with_program("mdbook", &book);
     tally
 }
 
-/// Runs rustfmt and Clippy, if they are those of [`LINT_RUST`]. No other check denies warnings.
-fn style(progress: &Progress) -> Tally {
-    let version = command::output(command::cargo().args(["clippy", "--version"]));
-    if !version.is_ok_and(|version| is_clippy_of(LINT_RUST, &version)) {
+/// Runs rustfmt, if it is that of [`clippy::RUST`].
+fn formatting(progress: &Progress) -> Tally {
+    if !*clippy::IS_INSTALLED {
+        let rust = clippy::RUST;
         let reason = format!(
-            "they need Rust {LINT_RUST}: `rustup toolchain install {LINT_RUST}`, then \
-             `cargo +{LINT_RUST} xtask test --tier lint`"
+            "they need Rust {rust}: `rustup toolchain install {rust}`, then \
+             `cargo +{rust} xtask test --tier lint`"
         );
         return Tally::skipped("formatting and clippy", &reason);
     }
-    let clippy = [
-        "clippy",
-        "--locked",
-        "--workspace",
-        "--all-targets",
-        "--",
-        "--deny",
-        "warnings",
-    ];
-    let check = |name, arguments| Tally::of(name, cargo(arguments, progress), progress);
-    let mut tally = check("formatting", &["fmt", "--all", "--check"]);
-    tally += check("clippy", &clippy);
-    tally
-}
-
-/// Returns whether the output of `cargo clippy --version` belongs to a version of Rust.
-fn is_clippy_of(rust: &str, output: &str) -> bool {
-    output.split_whitespace().nth(1) == Some(&format!("0.{rust}"))
+    let result = cargo(&["fmt", "--all", "--check"], progress);
+    Tally::of("formatting", result, progress)
 }
 
 /// Runs the checks that rarely fail. Most compile the whole workspace again.
@@ -150,19 +132,4 @@ pub fn cargo(arguments: &[&str], progress: &Progress) -> Result<()> {
     command::run(command::background_cargo().args(arguments), &stage)?;
     stage.done("");
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn accepts_only_the_named_clippy() {
-        assert!(is_clippy_of(
-            "1.95",
-            "clippy 0.1.95 (59807616e1 2026-04-14)\n"
-        ));
-        assert!(is_clippy_of("1.95", "clippy 0.1.95\n"));
-        assert!(!is_clippy_of("1.95", "clippy 0.1.98\n"));
-    }
 }

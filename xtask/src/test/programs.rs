@@ -6,6 +6,8 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use xtask::{command, progress::Progress};
 
+use super::clippy;
+
 /// A program with tests, by the name of its target.
 #[derive(Clone, Copy)]
 pub enum TestTarget {
@@ -30,9 +32,17 @@ struct Artifact {
     executable: PathBuf,
 }
 
+/// A test program that is ready to run.
+pub struct Runnable {
+    /// Its folder and its target, because several crates have a program with the same name.
+    pub name: String,
+    pub command: Command,
+}
+
 #[derive(Deserialize)]
 struct Target {
     name: String,
+    kind: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -46,18 +56,18 @@ impl TestPrograms {
         Self::build("all", &["--tests"], progress)
     }
 
-    /// Returns a name and a command for each test program. Builds them if necessary.
-    pub fn all(&self, progress: &Progress) -> Result<Vec<(String, Command)>> {
+    /// Returns all test programs. Builds them if necessary.
+    pub fn all(&self, progress: &Progress) -> Result<Vec<Runnable>> {
         if self.built.is_empty() {
             return Self::build_all(progress)?.all(progress);
         }
         let in_its_crate = |artifact: &Artifact| {
-            let mut tests = Command::new(&artifact.executable);
+            let mut command = Command::new(&artifact.executable);
             let folder = artifact.manifest_path.with_file_name("");
-            tests.current_dir(&folder);
-            // Several crates have a program with the same name.
+            command.current_dir(&folder);
             let folder = folder.file_name().unwrap_or_default().display();
-            (format!("{folder}/{}", artifact.target.name), tests)
+            let name = format!("{folder}/{}", artifact.target.name);
+            Runnable { name, command }
         };
         Ok(self.built.iter().map(in_its_crate).collect())
     }
@@ -87,13 +97,12 @@ impl TestPrograms {
 
     fn build(title: &str, selection: &[&str], progress: &Progress) -> Result<Self> {
         let stage = progress.stage(format!("cargo test --no-run ({title})"));
-        let mut cargo = command::background_cargo();
-        // Building the whole workspace enables the same features of dependencies as all other
-        // builds do.
-        cargo.args(["test", "--locked", "--workspace", "--no-run"]);
+        let mut cargo = clippy::build_tests();
         cargo.arg("--message-format=json-render-diagnostics");
         let messages = command::run_for_output(cargo.args(selection), &stage)?;
-        let built: Vec<_> = messages.lines().filter_map(test_program).collect();
+        let mut built: Vec<_> = messages.lines().filter_map(test_program).collect();
+        // Integration tests often wait, which at the end of a run would leave the cores idle.
+        built.sort_by_key(|artifact| artifact.target.kind != ["test"]);
         ensure!(!built.is_empty(), "cargo has built no tests");
         stage.done("");
         Ok(Self { built })
@@ -116,7 +125,7 @@ mod tests {
     fn finds_test_programs_in_messages_of_cargo() {
         let found = |executable: Option<&str>, is_test: bool| {
             let message = json!({
-                "target": {"name": "site"},
+                "target": {"name": "site", "kind": ["test"]},
                 "profile": {"test": is_test},
                 "manifest_path": "/adapter/Cargo.toml",
                 "executable": executable,

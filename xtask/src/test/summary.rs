@@ -16,6 +16,7 @@ Left out by --quick:                              Run with cargo xtask test ...
   controllers in simulated worlds                 --tier simulation
   tests with a real API server, etcd or browser   --tier api
   the minimum Rust version, examples in comments  --tier lint
+  clippy of code that no test program contains    --tier lint
   all of the above, as in CI                      --except-quick
   scenarios that take hours                       --soak";
 

@@ -20,6 +20,7 @@ use xtask::{
 };
 
 use super::{
+    clippy,
     journal::Journal,
     lint,
     options::{Options, Tier},
@@ -178,6 +179,15 @@ impl Tiers<'_> {
         if self.options.has_quick_part() {
             tally += lint::quick_checks(self.progress);
         }
+        // No other check denies warnings.
+        if *clippy::IS_INSTALLED {
+            let result = if self.options.has_slow_part() {
+                clippy::check_all(self.progress)
+            } else {
+                clippy::check_tests(self.progress)
+            };
+            tally += Tally::of("clippy", result, self.progress);
+        }
         if self.options.has_slow_part() {
             tally += lint::slow_checks(self.progress);
         }
@@ -189,10 +199,10 @@ impl Tiers<'_> {
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
         in_threads(0..UNIT_LANES, |_| {
             let mut tally = Tally::default();
-            while let Some((name, mut tests)) = next() {
-                tests.args(&self.options.filter);
-                let prefix = format!("{name}  ");
-                tally += watch(&mut tests, &prefix, cargo_tally, self.progress)?;
+            while let Some(mut program) = next() {
+                let tests = program.command.args(&self.options.filter);
+                let prefix = format!("{}  ", program.name);
+                tally += watch(tests, &prefix, cargo_tally, self.progress)?;
             }
             Ok(tally)
         })
