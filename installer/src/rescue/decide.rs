@@ -62,6 +62,16 @@ pub enum Way {
     FromOutside(Rescue),
 }
 
+/// Whether the API server returns when the stopped VMs have started.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Return {
+    Expected,
+    /// The majority seems lost. But the backup can still have a Machine that a rollout has deleted
+    /// in the last minute, together with its member of etcd.
+    Possible,
+    Impossible,
+}
+
 impl Facts {
     pub fn control_plane(&self) -> impl Iterator<Item = &Machine> {
         self.machines
@@ -77,7 +87,7 @@ impl Facts {
     }
 
     /// Returns whether half of the control plane VMs or more are in none of these states.
-    pub fn lacks_majority(&self, states: &[Status]) -> bool {
+    fn lacks_majority(&self, states: &[Status]) -> bool {
         let is_down = |machine: &&Machine| !states.iter().any(|status| machine.is(*status));
         let down = self.control_plane().filter(is_down).count();
         down > 0 && down * 2 >= self.control_plane().count()
@@ -138,6 +148,19 @@ pub fn way(facts: &Facts, request: Request<'_>) -> Result<Way> {
              minutes. Then follow the runbook \"Management cluster that does not answer\". The last \
              resort is --snapshot latest"
         ),
+    }
+}
+
+pub fn return_after_start(facts: &Facts) -> Return {
+    if !facts.lacks_majority(&[Status::Running, Status::Stopped]) {
+        Return::Expected
+    } else if facts
+        .control_plane()
+        .any(|machine| machine.is(Status::Stopped))
+    {
+        Return::Possible
+    } else {
+        Return::Impossible
     }
 }
 
@@ -265,6 +288,18 @@ mod tests {
                 format!("{source} lost={lost} stop={stop} delete={delete}")
             }
             Err(_) => "refuse".to_owned(),
+        }
+    }
+
+    #[test]
+    fn gives_a_started_control_plane_time_although_it_seems_to_lack_its_majority() {
+        for (vms, expected) in [
+            ("ssdss", Return::Expected),
+            ("sddss", Return::Possible),
+            ("rddss", Return::Impossible),
+            ("dddss", Return::Impossible),
+        ] {
+            assert_eq!(return_after_start(&facts(Silent, vms)), expected, "{vms}");
         }
     }
 

@@ -9,12 +9,14 @@ mod observe;
 mod restore;
 mod text;
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use kubectl_basalt::access::terminal;
 
 use self::{
     act::Steps,
-    decide::{Facts, Request, Way},
+    decide::{Facts, Request, Return, Way},
 };
 use crate::{
     adapter::Adapter,
@@ -30,9 +32,12 @@ use crate::{
     share,
     state::{Phase, Rescue, Step},
     store::Store,
-    vms::{self, Action, Listing, Status},
+    vms::{self, Action, Listing},
     waiting,
 };
+
+/// Time from the start of its VMs in which an intact cluster answers.
+const BOOT_TIME: Duration = Duration::from_secs(300);
 
 /// One run of the command.
 struct Run<'a> {
@@ -188,12 +193,15 @@ impl Run<'_> {
 
     async fn start(&self, facts: &Facts, urns: &[String]) -> Result<()> {
         vms::change(&self.adapter, Action::Start, urns).await?;
-        if !facts.lacks_majority(&[Status::Running, Status::Stopped]) {
-            let settled = async || {
-                let own = kubeconfig::connect(&self.store).await?;
-                providers::ensure_running(&own).await
-            };
-            waiting::retry(&self.installation.screen, settled).await?;
+        let settled = waiting::retry(&self.installation.screen, async || {
+            let own = kubeconfig::connect(&self.store).await?;
+            providers::ensure_running(&own).await
+        });
+        match decide::return_after_start(facts) {
+            Return::Expected => settled.await?,
+            // The next examination shows whether it has returned.
+            Return::Possible => _ = tokio::time::timeout(BOOT_TIME, settled).await,
+            Return::Impossible => {}
         }
         Ok(())
     }
