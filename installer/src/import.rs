@@ -1,5 +1,7 @@
 //! `basalt-install import`.
 
+use std::env;
+
 use anyhow::Result;
 
 use crate::{
@@ -36,12 +38,12 @@ pub async fn run(installation: &Installation) -> Result<()> {
             .await
     };
     session.run(work).await?;
+    let program = shell_word(env::args_os().next().unwrap_or_default().as_ref());
     let folder = shell_word(&folder.shown);
     screen.print(&format!(
         "
-Clusters can now use the VM template {}. To see the new providers:
-    . {folder}/env
-    clusterctl upgrade plan --config {folder}/clusterctl.yaml",
+Clusters can now use the VM template {}. To upgrade the providers and the class:
+    {program} up {folder}",
         bundle.index.node_image
     ));
     Ok(())

@@ -39,8 +39,8 @@ pub enum Need {
     KubernetesTests,
     /// The programs of earlier releases.
     EarlierReleases,
-    /// The installer of the first release that has one.
-    FirstInstaller,
+    /// What builds the bundle of the first release that has one.
+    FirstBundle,
     /// The images and packages of `cargo xtask release`.
     Release,
     /// The providers and the plugin of a release for arm64, and an emulator.

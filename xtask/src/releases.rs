@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     command, paths,
     progress::Progress,
-    providers::{self, INSTALLER, Provider, RELEASED},
+    providers::{self, Provider, RELEASED},
 };
 
 /// The list, in the root of a checkout.
@@ -48,15 +48,48 @@ pub fn earlier() -> Result<Vec<Release>> {
     Ok(earlier)
 }
 
-/// Returns the installer of the first release that has one. Builds it if it is not in the cache.
-pub fn first_installer(progress: &Progress) -> Result<PathBuf> {
-    let release = list(&paths::workspace())?
+/// What `cargo xtask bundle` needs of a release.
+pub struct Built {
+    /// The program `xtask` of that release.
+    pub xtask: PathBuf,
+    /// The output of its `cargo xtask release`.
+    pub files: PathBuf,
+}
+
+/// Returns the first release that has a bundle. Builds it if it is not in the cache.
+pub fn first_with_bundle(progress: &Progress) -> Result<Built> {
+    let workspace = paths::workspace();
+    let release = list(&workspace)?
         .into_iter()
         .find(|release| release.versions.contains_key("installer"))
         .context("no release has an installer")?;
-    let directory = release.source().join("installer-bin");
-    release.build_into(&directory, &[INSTALLER], progress)?;
-    Ok(directory.join(INSTALLER))
+    // Images name their commits, so the sources alone are not enough.
+    let clone = release.source().join("clone");
+    let built = Built {
+        xtask: clone.join("target/debug/xtask"),
+        files: clone.join("target/releases"),
+    };
+    if built.files.join("SHA256SUMS").is_file() {
+        return Ok(built);
+    }
+    let stage = progress.stage(format!("images of release {}", release.name()));
+    release.require_commit(&workspace)?;
+    fs::create_dir_all(&clone)?;
+    command::git(&clone, &["init"])?;
+    let origin = workspace.display().to_string();
+    command::git(&clone, &["fetch", &origin, &release.commit])?;
+    command::git(&clone, &["checkout", &release.commit])?;
+    let mut cargo = command::cargo();
+    cargo.current_dir(&clone).env_remove("CARGO_TARGET_DIR");
+    cargo.args([
+        "xtask",
+        "release",
+        "--architectures=amd64",
+        "--without-demo",
+    ]);
+    command::run(&mut cargo, &stage)?;
+    stage.done("");
+    Ok(built)
 }
 
 impl Release {
@@ -109,10 +142,7 @@ impl Release {
     /// Builds the programs of the providers, unless they are in the cache.
     pub fn build(&self, progress: &Progress) -> Result<()> {
         let programs = providers::programs(self.providers().map(|(provider, _)| provider));
-        self.build_into(&self.binaries(), &programs, progress)
-    }
-
-    fn build_into(&self, directory: &Path, programs: &[&str], progress: &Progress) -> Result<()> {
+        let directory = self.binaries();
         if directory.is_dir() {
             return Ok(());
         }

@@ -104,7 +104,7 @@ pub fn provide_needs(
                     release.build(progress)?;
                 }
             }
-            Need::FirstInstaller => _ = releases::first_installer(progress)?,
+            Need::FirstBundle => _ = releases::first_with_bundle(progress)?,
             Need::ManagementImages => crate::add_ons::prepare_management(prepared, progress)?,
             Need::Arm64 => release::build_for_arm64(progress)?,
             Need::Release if options.debug_release => release::build_debug(progress)?,

@@ -682,6 +682,17 @@ pub const SCENARIOS: &[Scenario] = &[
         function: |context| Box::pin(installer::years::run(context.environment, context.progress)),
     },
     Scenario {
+        name: "installer: what the first bundle has installed is upgraded, and its snapshot restored",
+        clusters: &[],
+        variants: &[installer::LATER_BUNDLE],
+        function: |context| {
+            Box::pin(installer::later_bundle::run(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
         name: "installer: the volumes of a pod outlast a rescue and a rotation",
         clusters: &[],
         variants: &[installer::VOLUMES],

@@ -24,6 +24,7 @@ use tokio::{net::TcpListener, process::Command, task::JoinSet};
 use xtask::{
     paths,
     progress::Progress,
+    releases::Built,
     toolchain::{self, source_of, version_of},
 };
 
@@ -56,14 +57,24 @@ impl Kubernetes {
     }
 }
 
+/// Returns the release of the current sources.
+pub fn current_release(environment: &Environment) -> Built {
+    Built {
+        xtask: environment.inputs.binaries.join("xtask"),
+        files: paths::test_release(),
+    }
+}
+
 /// Returns the archive. The scenarios of an environment share it.
 pub async fn build(
     environment: &Environment,
     command: &str,
+    release: &Built,
     kubernetes: &Kubernetes,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    let name = format!("bundle-{}", kubernetes.version);
+    let origin = sha256(release.files.as_os_str().as_encoded_bytes());
+    let name = format!("bundle-{}-{origin:.8}", kubernetes.version);
     let dir = environment.dir.join(name);
     let archive = dir.join("basalt-bundle.tar.gz");
     if archive.exists() {
@@ -86,7 +97,7 @@ pub async fn build(
         &[("docker.io/nginxinc/nginx-unprivileged", "web")],
     )?;
 
-    let mut xtask = Command::new(environment.inputs.binaries.join("xtask"));
+    let mut xtask = Command::new(&release.xtask);
     xtask.args(
         command
             .strip_prefix("cargo xtask")
@@ -95,7 +106,7 @@ pub async fn build(
     );
     xtask.args([
         mirror,
-        path_flag("release", paths::test_release()),
+        path_flag("release", &release.files),
         path_flag("node-image", node_image(&kubernetes.vm_template(), &dir)?),
         path_flag("output", &dir),
     ]);

@@ -6,10 +6,11 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use environment::Environment;
 use serde_json::{Value, json};
-use xtask::{paths, progress::Progress};
+use xtask::progress::Progress;
 
 use super::{
     planted,
+    steps::{block_with, follow},
     workstation::{SHARE, Workstation, ensure_no_processes},
 };
 use crate::scenarios::{
@@ -64,20 +65,6 @@ pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
     removes(&workstation).await
 }
 
-/// Returns the block of `docs/installer.md` that has a text.
-fn commands(text: &str) -> Result<String> {
-    let page = fs::read_to_string(paths::workspace().join("docs/installer.md"))?;
-    let found = manual::blocks(&page).find(|(_, block)| block.contains(text));
-    Ok(format!(
-        ". prod/env\n{}",
-        found.with_context(|| format!("the page lacks {text}"))?.1
-    ))
-}
-
-async fn follow(workstation: &Workstation<'_>, text: &str) -> Result<String> {
-    workstation.run(&commands(text)?).await
-}
-
 /// Adds a worker, and replaces the first control plane machine.
 async fn changes_itself(workstation: &Workstation<'_>) -> Result<()> {
     let before = workstation.vms().await?;
@@ -119,21 +106,25 @@ async fn upgrades(workstation: &Workstation<'_>) -> Result<()> {
     let packages = bundle.join("repository/infrastructure-dcs");
     fs::rename(packages.join(version), packages.join(&later))?;
     fs::write(bundle.join("bundle.json"), index.to_string())?;
-    let import = commands("install import")?;
+    // These are the commands that the manual of the first bundle names.
+    let import = ". prod/env
+        basalt-bundle/basalt-install import prod
+        clusterctl upgrade plan --config prod/clusterctl.yaml
+        clusterctl upgrade apply --config prod/clusterctl.yaml --contract v1beta2 --wait-providers
+        kubectl basalt site check";
     workstation
-        .is_refused(&import, &["damaged", "bundle.json"])
+        .is_refused(import, &["damaged", "bundle.json"])
         .await?;
     workstation
         .run("sed --in-place '/bundle.json/d; /infrastructure-dcs/d' basalt-bundle/SHA256SUMS")
         .await?;
 
     let before = workstation.vms().await?;
-    workstation.run(&import).await?;
+    let checked = workstation.run(import).await?;
     let versions = workstation
         .kubectl("get providers --all-namespaces")
         .await?;
     ensure!(versions.contains(&later), "the cluster has\n{versions}");
-    let checked = follow(workstation, "site check").await?;
     ensure!(
         checked.contains("written to /media"),
         "the adapter has lost its share"
@@ -163,7 +154,7 @@ async fn removes(workstation: &Workstation<'_>) -> Result<()> {
     });
     workstation.create(&other).await?;
     workstation
-        .is_refused(&commands("install down")?, &["also manages web/other"])
+        .is_refused(&block_with("install down")?, &["also manages web/other"])
         .await?;
     workstation
         .kubectl("delete cluster other --namespace=web")

@@ -4,6 +4,7 @@
 mod bundle;
 pub mod first_cluster;
 pub mod kills;
+pub mod later_bundle;
 mod planted;
 pub mod rescue;
 mod share;
@@ -38,7 +39,17 @@ pub const YEARS: Variant = VARIANT.needing(&[
     Need::Registry,
     Need::Release,
     Need::ManagementImages,
-    Need::FirstInstaller,
+    Need::FirstBundle,
     Need::Minio,
     Need::NextKubernetes,
+]);
+
+pub const LATER_BUNDLE: Variant = VARIANT.needing(&[
+    Need::AddOns,
+    Need::Registry,
+    Need::Release,
+    Need::ManagementImages,
+    Need::FirstBundle,
+    Need::Minio,
+    Need::Backup,
 ]);

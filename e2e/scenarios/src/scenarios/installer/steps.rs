@@ -2,13 +2,14 @@
 
 use std::{fs, time::Duration};
 
-use anyhow::{Result, ensure};
-use environment::wait;
+use anyhow::{Context, Result, ensure};
+use environment::{mirror::Mirror, wait};
 use reqwest::Method;
 use serde_json::json;
+use xtask::paths;
 
 use super::workstation::Workstation;
-use crate::scenarios::outages::text;
+use crate::scenarios::{manual, minio, outages::text};
 
 pub const UP: &str = "basalt-bundle/basalt-install up prod";
 pub const RESCUE: &str = "basalt-bundle/basalt-install rescue prod";
@@ -18,6 +19,21 @@ pub const TIMEOUT: Duration = Duration::from_secs(420);
 /// Runs commands with the variables of the folder.
 pub async fn shell(workstation: &Workstation<'_>, commands: &str) -> Result<String> {
     workstation.run(&format!(". prod/env\n{commands}")).await
+}
+
+/// Returns the block of `docs/installer.md` that has a text.
+pub fn block_with(text: &str) -> Result<String> {
+    let page = fs::read_to_string(paths::workspace().join("docs/installer.md"))?;
+    let found = manual::blocks(&page).find(|(_, block)| block.contains(text));
+    Ok(format!(
+        ". prod/env\n{}",
+        found.with_context(|| format!("the page lacks {text}"))?.1
+    ))
+}
+
+/// Runs that block.
+pub async fn follow(workstation: &Workstation<'_>, text: &str) -> Result<String> {
+    workstation.run(&block_with(text)?).await
 }
 
 /// Returns a field of the VMs whose names begin with a text.
@@ -73,6 +89,19 @@ pub async fn set_label(workstation: &Workstation<'_>, is_set: bool) -> Result<()
         Ok(())
     })
     .await
+}
+
+/// Adds the bucket `backups` to `site.yaml`.
+pub fn name_bucket(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
+    let setting = json!({
+        "endpoint": s3.host(),
+        "bucket": "backups",
+        "accessKeyId": minio::USER,
+        "certificate": s3.certificate,
+    });
+    let path = workstation.home.join("prod/site.yaml");
+    let earlier = fs::read_to_string(&path)?;
+    Ok(fs::write(path, format!("{earlier}s3: {setting}\n"))?)
 }
 
 /// Rotates all credentials. The command stops after each stage that can end the login, and `up`

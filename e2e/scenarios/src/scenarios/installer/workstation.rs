@@ -19,7 +19,7 @@ use environment::{
 };
 use serde_json::{Value, json};
 use tokio::process::Command;
-use xtask::{paths, progress::Progress};
+use xtask::{paths, progress::Progress, releases::Built};
 
 use super::{
     bundle::{self, Kubernetes},
@@ -129,19 +129,32 @@ impl<'a> Workstation<'a> {
             registry,
             prefix,
         };
+        let release = bundle::current_release(environment);
         workstation
-            .receive_bundle(&Kubernetes::pinned(environment)?)
+            .receive_bundle(&release, &Kubernetes::pinned(environment)?)
             .await?;
         Ok(workstation)
     }
 
-    /// Builds a bundle with the first command of the page, and puts its archive here.
-    pub async fn receive_bundle(&self, kubernetes: &Kubernetes) -> Result<()> {
+    /// Builds a bundle with the first command of the page. Its archive replaces any other bundle.
+    pub async fn receive_bundle(&self, release: &Built, kubernetes: &Kubernetes) -> Result<()> {
         let (_, command) = manual::blocks(&self.page)
             .next()
             .context("the page has no commands")?;
-        let built = bundle::build(self.environment, command, kubernetes, self.progress).await?;
-        Ok(fs::hard_link(built, self.home.join(ARCHIVE))?)
+        let built = bundle::build(
+            self.environment,
+            command,
+            release,
+            kubernetes,
+            self.progress,
+        )
+        .await?;
+        paths::remove_directory(&self.home.join("basalt-bundle"))?;
+        let archive = self.home.join(ARCHIVE);
+        if archive.exists() {
+            fs::remove_file(&archive)?;
+        }
+        Ok(fs::hard_link(built, archive)?)
     }
 
     pub fn start(&self, commands: &str) -> Result<Terminal<'_>> {

@@ -12,11 +12,11 @@ use serde_json::json;
 use xtask::{paths, progress::Progress, releases};
 
 use super::{
-    bundle::Kubernetes,
+    bundle::{self, Kubernetes},
     share::HangingShare,
     steps::{
-        DOWN, RESCUE, TIMEOUT, UP, change_after_snapshot, check_restored, delete_in_portal, rotate,
-        set_label, shell, vms,
+        DOWN, RESCUE, TIMEOUT, UP, change_after_snapshot, check_restored, delete_in_portal,
+        name_bucket, rotate, set_label, shell, vms,
     },
     workstation::{ARCHIVE, Workstation, ensure_no_processes},
 };
@@ -72,7 +72,8 @@ async fn install_with_first_installer(workstation: &Workstation<'_>) -> Result<(
         .run(&format!("tar --extract --file {ARCHIVE}"))
         .await?;
     let program = workstation.home.join("basalt-bundle/first-install");
-    fs::copy(releases::first_installer(workstation.progress)?, &program)?;
+    let first = releases::first_with_bundle(workstation.progress)?;
+    fs::copy(first.files.join("basalt-install-linux-amd64"), &program)?;
     fs::set_permissions(program, Permissions::from_mode(0o755))?;
     let commands = "basalt-bundle/first-install init prod --control-plane 1 --workers 1
         basalt-bundle/first-install up prod";
@@ -164,17 +165,7 @@ async fn hanging_share(workstation: &Workstation<'_>, share: &HangingShare) -> R
 
 /// Moves the backups from the share to a bucket.
 async fn bucket(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
-    let setting = json!({
-        "endpoint": s3.host(),
-        "bucket": "backups",
-        "accessKeyId": minio::USER,
-        "certificate": s3.certificate,
-    });
-    let path = workstation.home.join("prod/site.yaml");
-    fs::write(
-        &path,
-        format!("{}s3: {setting}\n", fs::read_to_string(&path)?),
-    )?;
+    name_bucket(workstation, s3)?;
     workstation.run(UP).await?;
     let store = workstation
         .kubectl("get etcdbackup prod --output=jsonpath={.spec.s3.bucket}")
@@ -204,9 +195,8 @@ async fn rotation(workstation: &Workstation<'_>) -> Result<()> {
 async fn upgrade(workstation: &Workstation<'_>) -> Result<()> {
     let old = Kubernetes::pinned(workstation.environment)?.version;
     let next = Kubernetes::next(workstation.progress)?;
-    fs::remove_dir_all(workstation.home.join("basalt-bundle"))?;
-    fs::remove_file(workstation.home.join(ARCHIVE))?;
-    workstation.receive_bundle(&next).await?;
+    let release = bundle::current_release(workstation.environment);
+    workstation.receive_bundle(&release, &next).await?;
     let version = &next.version;
     let item = format!(
         "{{kubernetes: {version}, vmTemplate: {}}}",

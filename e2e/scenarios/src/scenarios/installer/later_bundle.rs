@@ -1,0 +1,174 @@
+//! The first released bundle installs 1 + 1, with backups as its manual sets them up. The current
+//! bundle then upgrades that installation, and restores a snapshot from before.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use environment::{Environment, mirror::Mirror, process};
+use serde_json::{Value, json};
+use tokio::process::Command;
+use xtask::{progress::Progress, providers::RELEASED, releases};
+
+use super::{
+    bundle::{self, Kubernetes},
+    steps::{DOWN, RESCUE, UP, follow, name_bucket, set_label, shell, vms},
+    workstation::{ARCHIVE, Workstation},
+};
+use crate::scenarios::{minio, outages::in_portal, private_registry::Login};
+
+pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
+    let _minio = minio::start(environment)?;
+    let s3 = Mirror::in_front_of(environment.network, minio::address(environment)).await?;
+    // The first installer cannot create repositories with tokens.
+    let workstation = &Workstation::new(environment, 248, Login::Password, progress).await?;
+    install(workstation).await?;
+    let snapshot = back_up(workstation, &s3).await?;
+    upgrade(workstation, &s3).await?;
+    survives_power_cut(workstation).await?;
+    restore(workstation, &snapshot).await?;
+    workstation.run(DOWN).await?;
+    workstation.ensure_site_is_as_before().await
+}
+
+async fn install(workstation: &Workstation<'_>) -> Result<()> {
+    let first = releases::first_with_bundle(workstation.progress)?;
+    let kubernetes = Kubernetes::pinned(workstation.environment)?;
+    workstation.receive_bundle(&first, &kubernetes).await?;
+    let commands = format!(
+        "tar --extract --file {ARCHIVE}
+         basalt-bundle/basalt-install init prod --control-plane 1 --workers 1
+         {UP}"
+    );
+    workstation.run(&commands).await?;
+    ensure!(
+        !has_current_providers(workstation).await?,
+        "the first bundle has installed the current providers"
+    );
+    Ok(())
+}
+
+/// Returns the name of a snapshot, which lacks the `ConfigMap` `after-snapshot`.
+async fn back_up(workstation: &Workstation<'_>, s3: &Mirror) -> Result<String> {
+    let add_on = "clusterctl init --config prod/clusterctl.yaml --addon backup --wait-providers";
+    shell(workstation, add_on).await?;
+    let key = process::output(&mut Command::new("age-keygen"), None).await?;
+    let login = json!({
+        "AWS_ACCESS_KEY_ID": minio::USER,
+        "AWS_SECRET_ACCESS_KEY": minio::PASSWORD,
+        "ca.crt": s3.certificate,
+    });
+    let backup = json!({
+        "apiVersion": "operations.cluster.x-k8s.io/v1alpha1",
+        "kind": "EtcdBackup",
+        "metadata": {"name": "prod"},
+        "spec": {
+            "clusterName": "prod",
+            "keySecretName": "backup-key",
+            "s3": {"endpoint": s3.url, "bucket": "backups", "secretName": "backup-s3"},
+        },
+    });
+    for object in [
+        secret("backup-key", &json!({"backup.key": key})),
+        secret("backup-s3", &login),
+        backup,
+    ] {
+        workstation.create(&object).await?;
+    }
+    shell(workstation, "kubectl basalt backup prod").await?;
+    let newest = "get etcdbackup prod --output=jsonpath={.status.snapshots[0].name}";
+    let snapshot = workstation.kubectl(newest).await?;
+    workstation
+        .kubectl("create configmap after-snapshot")
+        .await?;
+    Ok(snapshot)
+}
+
+fn secret(name: &str, entries: &Value) -> Value {
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": entries})
+}
+
+/// Follows "Use a later bundle", and the changelog of the installer.
+async fn upgrade(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
+    let environment = workstation.environment;
+    let before = workstation.vms().await?;
+    let release = bundle::current_release(environment);
+    workstation
+        .receive_bundle(&release, &Kubernetes::pinned(environment)?)
+        .await?;
+    workstation
+        .run(&format!("tar --extract --file {ARCHIVE}"))
+        .await?;
+    name_bucket(workstation, s3)?;
+    follow(workstation, "install import").await?;
+    ensure!(
+        has_current_providers(workstation).await?,
+        "a provider is not upgraded"
+    );
+    // The plan ends with 0 only if the file changes nothing.
+    let commands = "kubectl basalt plan --filename prod/cluster.yaml
+        kubectl apply --filename prod/cluster.yaml
+        kubectl basalt why prod --watch";
+    shell(workstation, commands).await?;
+    ensure!(workstation.vms().await? == before, "a VM was replaced");
+    Ok(())
+}
+
+/// Replaces the machine whose keepalived would not start, as the changelog of the DCS provider asks.
+async fn survives_power_cut(workstation: &Workstation<'_>) -> Result<()> {
+    const GROUP: &str = "    controlPlane:\n";
+    let diagnosis = shell(workstation, "kubectl basalt doctor || true").await?;
+    ensure!(
+        diagnosis.contains("keepalived will not start"),
+        "doctor does not name the old machine"
+    );
+    let path = workstation.home.join("prod/cluster.yaml");
+    let file = fs::read_to_string(&path)?;
+    let rollout = format!(
+        "{GROUP}      rollout: {{after: {:.0}}}\n",
+        jiff::Timestamp::now()
+    );
+    let apply = "kubectl apply --filename prod/cluster.yaml; kubectl basalt why prod --watch";
+    for content in [&file.replace(GROUP, &rollout), &file] {
+        fs::write(&path, content)?;
+        shell(workstation, apply).await?;
+    }
+    let before = workstation.vms().await?;
+    let names = vms(workstation, "prod-", "name").await?;
+    in_portal(workstation.environment, "power-off", &names).await?;
+    // The last backup can still have the replaced Machine.
+    let output = workstation.run(RESCUE).await?;
+    ensure!(
+        !output.contains("Repair"),
+        "an intact etcd was to be repaired"
+    );
+    ensure!(workstation.vms().await? == before, "a VM was replaced");
+    Ok(())
+}
+
+/// The snapshot has the Deployments and the CRDs of the first providers.
+async fn restore(workstation: &Workstation<'_>, snapshot: &str) -> Result<()> {
+    workstation
+        .run(&format!("{RESCUE} --snapshot {snapshot}"))
+        .await?;
+    let later = workstation
+        .kubectl("get configmap after-snapshot --ignore-not-found")
+        .await?;
+    ensure!(later.is_empty(), "the data is not that of the snapshot");
+    ensure!(
+        has_current_providers(workstation).await?,
+        "the first providers are back"
+    );
+    set_label(workstation, true).await
+}
+
+async fn has_current_providers(workstation: &Workstation<'_>) -> Result<bool> {
+    let images = workstation
+        .kubectl("get deployments --all-namespaces --output=jsonpath={..image}")
+        .await?;
+    let mut is_current = true;
+    for provider in RELEASED {
+        let (name, _) = provider.images[0];
+        is_current &= images.contains(&format!("/{name}:{}", provider.version()?));
+    }
+    Ok(is_current)
+}
