@@ -11,7 +11,9 @@ use xtask::{progress::Progress, providers::RELEASED, releases};
 
 use super::{
     bundle::{self, Kubernetes},
-    steps::{DOWN, RESCUE, UP, follow, name_bucket, set_label, shell, vms},
+    steps::{
+        DOWN, RESCUE, UP, ensure_data_of_snapshot, follow, name_bucket, set_label, shell, vms,
+    },
     workstation::{ARCHIVE, Workstation},
 };
 use crate::scenarios::{minio, outages::in_portal, private_registry::Login};
@@ -150,10 +152,7 @@ async fn restore(workstation: &Workstation<'_>, snapshot: &str) -> Result<()> {
     workstation
         .run(&format!("{RESCUE} --snapshot {snapshot}"))
         .await?;
-    let later = workstation
-        .kubectl("get configmap after-snapshot --ignore-not-found")
-        .await?;
-    ensure!(later.is_empty(), "the data is not that of the snapshot");
+    ensure_data_of_snapshot(workstation).await?;
     ensure!(
         has_current_providers(workstation).await?,
         "the first providers are back"

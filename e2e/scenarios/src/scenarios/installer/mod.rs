@@ -19,37 +19,20 @@ use xtask::needs::Need;
 pub use self::workstation::add_share;
 use super::scenario::{Variant, When};
 
-pub const VARIANT: Variant = Variant::sandbox(When::Soak).needing(&[
-    Need::AddOns,
-    Need::Registry,
-    Need::Release,
-    Need::ManagementImages,
-]);
+/// A scenario with what every installation needs, and these further needs.
+macro_rules! installation {
+    ($($need:expr),*) => {
+        Variant::sandbox(When::Soak).needing(&[
+            Need::AddOns,
+            Need::Registry,
+            Need::Release,
+            Need::ManagementImages,
+            $($need),*
+        ])
+    };
+}
 
-pub const VOLUMES: Variant = VARIANT.needing(&[
-    Need::AddOns,
-    Need::Registry,
-    Need::Release,
-    Need::ManagementImages,
-    Need::Volumes,
-]);
-
-pub const YEARS: Variant = VARIANT.needing(&[
-    Need::AddOns,
-    Need::Registry,
-    Need::Release,
-    Need::ManagementImages,
-    Need::FirstBundle,
-    Need::Minio,
-    Need::NextKubernetes,
-]);
-
-pub const LATER_BUNDLE: Variant = VARIANT.needing(&[
-    Need::AddOns,
-    Need::Registry,
-    Need::Release,
-    Need::ManagementImages,
-    Need::FirstBundle,
-    Need::Minio,
-    Need::Backup,
-]);
+pub const VARIANT: Variant = installation!();
+pub const VOLUMES: Variant = installation!(Need::Volumes);
+pub const YEARS: Variant = installation!(Need::FirstBundle, Need::Minio, Need::NextKubernetes);
+pub const LATER_BUNDLE: Variant = installation!(Need::FirstBundle, Need::Minio, Need::Backup);

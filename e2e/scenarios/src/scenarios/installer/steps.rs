@@ -144,11 +144,17 @@ pub async fn change_after_snapshot(workstation: &Workstation<'_>) -> Result<Vec<
     vms(workstation, "shop-", "id").await
 }
 
-pub async fn check_restored(workstation: &Workstation<'_>, shop: &[String]) -> Result<()> {
+/// Fails if the cluster still has the `ConfigMap` that was created after its snapshot.
+pub async fn ensure_data_of_snapshot(workstation: &Workstation<'_>) -> Result<()> {
     let later = workstation
         .kubectl("get configmap after-snapshot --ignore-not-found")
         .await?;
     ensure!(later.is_empty(), "the data is not that of the snapshot");
+    Ok(())
+}
+
+pub async fn check_restored(workstation: &Workstation<'_>, shop: &[String]) -> Result<()> {
+    ensure_data_of_snapshot(workstation).await?;
     let commands = "kubectl wait cluster shop -n shop --for condition=Available --timeout 5m
         kubectl basalt why shop -n shop --watch
         kubectl basalt backup shop -n shop
