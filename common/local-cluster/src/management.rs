@@ -146,6 +146,17 @@ impl Management {
         Ok(path)
     }
 
+    /// Makes the garbage collector find new CRDs now, instead of within 30 s. Until it has, the
+    /// objects of a class keep a deleted owner, and `clusterctl move` leaves them behind.
+    pub async fn discover_kinds(&mut self) -> Result<()> {
+        if let Some(mut controllers) = self.processes.pop() {
+            controllers.stop().await;
+        }
+        let controllers = self.settings.start_controllers(&self.pki)?;
+        self.processes.push(controllers);
+        Ok(())
+    }
+
     /// Stops the cluster, and deletes its data.
     pub async fn erase(&mut self) -> Result<()> {
         self.stop().await;

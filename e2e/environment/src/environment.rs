@@ -127,13 +127,14 @@ impl Environment {
         }
 
         let stage = progress.stage("management cluster");
-        let management = management::start(&inputs.toolchain, &dir, &logs, &network).await?;
+        let mut management = management::start(&inputs.toolchain, &dir, &logs, &network).await?;
         stage.done("etcd, kube-apiserver, kube-controller-manager");
 
         let stage = progress.stage("clusterctl init");
         let release = setup.release.as_ref();
         let clusterctl = Clusterctl::create(inputs, dir.join("releases"), release)?;
         clusterctl.init(&management, setup.kubeadm).await?;
+        management.discover_kinds().await?;
         stage.done("");
 
         guest_images.await?;
@@ -213,6 +214,7 @@ impl Environment {
         self.clusterctl
             .init(&self.management, Managers::Basalt)
             .await?;
+        self.management.discover_kinds().await?;
         self.restart_adapter(&self.site.adapter_arguments.clone())
             .await?;
         self.add_managers(&ALL, &Setup::default()).await
