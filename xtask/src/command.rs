@@ -11,7 +11,11 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 
-use crate::{paths, progress::Stage, proxy};
+use crate::{
+    paths,
+    progress::{Progress, Stage},
+    proxy,
+};
 
 /// The locale in which programs do not translate their output.
 pub const PLAIN_LOCALE: &str = "C.UTF-8";
@@ -26,6 +30,14 @@ pub fn cargo() -> Command {
 /// Like [`cargo`], with a low priority, so that it hardly slows down other processes.
 pub fn background_cargo() -> Command {
     background(cargo_program())
+}
+
+/// Runs cargo with a low priority, so that scenarios do not time out.
+pub fn run_cargo(arguments: &[&str], progress: &Progress) -> Result<()> {
+    let stage = progress.stage(format!("cargo {}", arguments[0]));
+    run(background_cargo().args(arguments), &stage)?;
+    stage.done("");
+    Ok(())
 }
 
 /// Returns a command with a low priority in the workspace.

@@ -4,11 +4,13 @@
 //! tests has just done most of that. So Clippy compiles the test programs, which contain nearly all
 //! code, and `--quick` only reads its warnings. The other runs also check the rest.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command, sync::LazyLock};
+use std::{collections::BTreeSet, fs, process::Command, sync::LazyLock};
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use xtask::{command, paths, progress::Progress};
+
+use super::artifact::{Artifact, test_programs};
 
 /// The version of Rust whose rustfmt and Clippy judge the code. Other versions have other opinions.
 pub const RUST: &str = include_str!("../../../.ci/rust-version").trim_ascii();
@@ -18,6 +20,14 @@ pub static IS_INSTALLED: LazyLock<bool> = LazyLock::new(|| {
     let version = command::output(command::cargo().args(["clippy", "--version"]));
     version.is_ok_and(|version| is_version_of(RUST, &version))
 });
+
+/// Says why a check of [`RUST`] is skipped, and how to run it.
+pub fn how_to_install() -> String {
+    format!(
+        "it needs Rust {RUST}: `rustup toolchain install {RUST}`, then `cargo +{RUST} xtask test \
+         --tier lint`"
+    )
+}
 
 /// Returns a command that builds test programs, to which the caller adds their selection.
 pub fn build_tests() -> Command {
@@ -40,18 +50,13 @@ pub fn check_tests(progress: &Progress) -> Result<()> {
     let printed =
         command::run_for_output(build.args(["--tests", "--message-format=json"]), &stage)?;
     stage.done("");
-    let messages: Vec<Value> = printed.lines().flat_map(serde_json::from_str).collect();
-    let warnings = warnings(&messages);
+    let warnings = warnings(&printed);
     ensure!(
         warnings.is_empty(),
         "{}",
         warnings.into_iter().collect::<String>()
     );
-    let mut programs = messages
-        .iter()
-        .filter(|message| message["profile"]["test"] == true)
-        .filter_map(|message| message["executable"].as_str());
-    if programs.all(is_built_by_clippy) {
+    if test_programs(&printed).all(|program| is_built_by_clippy(&program)) {
         Ok(())
     } else {
         check_all(progress)
@@ -60,27 +65,31 @@ pub fn check_tests(progress: &Progress) -> Result<()> {
 
 /// Fails if any target has a warning.
 pub fn check_all(progress: &Progress) -> Result<()> {
-    let stage = progress.stage("cargo clippy");
-    let mut clippy = command::background_cargo();
-    clippy.args(["clippy", "--locked", "--workspace", "--all-targets"]);
-    command::run(clippy.args(["--", "--deny", "warnings"]), &stage)?;
-    stage.done("");
-    Ok(())
+    let clippy = [
+        "clippy",
+        "--locked",
+        "--workspace",
+        "--all-targets",
+        "--",
+        "--deny=warnings",
+    ];
+    command::run_cargo(&clippy, progress)
 }
 
 /// Returns each warning once, although a library and its tests can both have it.
-fn warnings(messages: &[Value]) -> BTreeSet<&str> {
-    let diagnostics = messages.iter().map(|message| &message["message"]);
-    diagnostics
-        .filter(|diagnostic| diagnostic["level"] == "warning")
-        .filter_map(|diagnostic| diagnostic["rendered"].as_str())
+fn warnings(messages: &str) -> BTreeSet<String> {
+    messages
+        .lines()
+        .flat_map(serde_json::from_str::<Value>)
+        .filter(|line| line["message"]["level"] == "warning")
+        .filter_map(|line| line["message"]["rendered"].as_str().map(str::to_owned))
         .collect()
 }
 
 /// Cargo also keeps a program that a plain `cargo test` has built. Only Clippy lists its arguments
 /// among the inputs of a program.
-fn is_built_by_clippy(program: &str) -> bool {
-    let inputs = fs::read_to_string(Path::new(program).with_extension("d"));
+fn is_built_by_clippy(program: &Artifact) -> bool {
+    let inputs = fs::read_to_string(program.executable.with_extension("d"));
     inputs.is_ok_and(|inputs| inputs.contains("env-dep:CLIPPY_ARGS"))
 }
 
@@ -123,12 +132,9 @@ mod tests {
             .arg("--message-format=json");
         for _ in ["built", "kept"] {
             let printed = command::output(&mut build).unwrap();
-            let messages: Vec<Value> = printed.lines().flat_map(serde_json::from_str).collect();
-            let program = messages
-                .iter()
-                .find_map(|message| message["executable"].as_str());
-            assert_eq!(is_built_by_clippy(program.unwrap()), *IS_INSTALLED);
-            assert_eq!(warnings(&messages).len(), usize::from(*IS_INSTALLED));
+            let program = test_programs(&printed).next().unwrap();
+            assert_eq!(is_built_by_clippy(&program), *IS_INSTALLED);
+            assert_eq!(warnings(&printed).len(), usize::from(*IS_INSTALLED));
         }
     }
 }

@@ -23,7 +23,7 @@ pub fn quick_checks(progress: &Progress) -> Tally {
     tally += check("generated files", generate::run(true, progress));
     tally += formatting(progress);
     tally += with_program("shellcheck", &shellcheck);
-    tally += with_program("cargo-deny", &|| cargo(&deny, progress));
+    tally += with_program("cargo-deny", &|| command::run_cargo(&deny, progress));
     tally += with_program("mdbook", &book);
     tally
 }
@@ -31,20 +31,15 @@ pub fn quick_checks(progress: &Progress) -> Tally {
 /// Runs rustfmt, if it is that of [`clippy::RUST`].
 fn formatting(progress: &Progress) -> Tally {
     if !*clippy::IS_INSTALLED {
-        let rust = clippy::RUST;
-        let reason = format!(
-            "they need Rust {rust}: `rustup toolchain install {rust}`, then \
-             `cargo +{rust} xtask test --tier lint`"
-        );
-        return Tally::skipped("formatting and clippy", &reason);
+        return Tally::skipped("formatting", &clippy::how_to_install());
     }
-    let result = cargo(&["fmt", "--all", "--check"], progress);
+    let result = command::run_cargo(&["fmt", "--all", "--check"], progress);
     Tally::of("formatting", result, progress)
 }
 
 /// Runs the checks that rarely fail. Most compile the whole workspace again.
 pub fn slow_checks(progress: &Progress) -> Tally {
-    let examples = cargo(&["test", "--locked", "--workspace", "--doc"], progress);
+    let examples = command::run_cargo(&["test", "--locked", "--workspace", "--doc"], progress);
     let mut tally = Tally::of("examples in comments", examples, progress);
     tally += match packages::find("actionlint") {
         Some(program) => {
@@ -123,13 +118,5 @@ fn shellcheck() -> Result<()> {
         "{}",
         String::from_utf8_lossy(&output.stdout)
     );
-    Ok(())
-}
-
-/// Runs cargo with a low priority, so that scenarios do not time out.
-pub fn cargo(arguments: &[&str], progress: &Progress) -> Result<()> {
-    let stage = progress.stage(format!("cargo {}", arguments[0]));
-    command::run(command::background_cargo().args(arguments), &stage)?;
-    stage.done("");
     Ok(())
 }

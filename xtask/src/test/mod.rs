@@ -5,6 +5,7 @@
 //! take the CPU time that remains.
 
 mod all;
+mod artifact;
 mod clippy;
 mod journal;
 mod lint;

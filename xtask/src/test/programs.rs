@@ -3,10 +3,12 @@
 use std::{path::PathBuf, process::Command};
 
 use anyhow::{Context, Result, ensure};
-use serde::Deserialize;
 use xtask::{command, progress::Progress};
 
-use super::clippy;
+use super::{
+    artifact::{Artifact, test_programs},
+    clippy,
+};
 
 /// A program with tests, by the name of its target.
 #[derive(Clone, Copy)]
@@ -23,31 +25,11 @@ pub struct TestPrograms {
     built: Vec<Artifact>,
 }
 
-/// A message of cargo about a program that it has built.
-#[derive(Deserialize)]
-struct Artifact {
-    target: Target,
-    profile: Profile,
-    manifest_path: PathBuf,
-    executable: PathBuf,
-}
-
 /// A test program that is ready to run.
 pub struct Runnable {
     /// Its folder and its target, because several crates have a program with the same name.
     pub name: String,
     pub command: Command,
-}
-
-#[derive(Deserialize)]
-struct Target {
-    name: String,
-    kind: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct Profile {
-    test: bool,
 }
 
 impl TestPrograms {
@@ -100,41 +82,11 @@ impl TestPrograms {
         let mut cargo = clippy::build_tests();
         cargo.arg("--message-format=json-render-diagnostics");
         let messages = command::run_for_output(cargo.args(selection), &stage)?;
-        let mut built: Vec<_> = messages.lines().filter_map(test_program).collect();
+        let mut built: Vec<_> = test_programs(&messages).collect();
         // Integration tests often wait, which at the end of a run would leave the cores idle.
         built.sort_by_key(|artifact| artifact.target.kind != ["test"]);
         ensure!(!built.is_empty(), "cargo has built no tests");
         stage.done("");
         Ok(Self { built })
-    }
-}
-
-/// Reads a message of cargo, which also reports libraries, build scripts and ordinary programs.
-fn test_program(line: &str) -> Option<Artifact> {
-    let artifact: Artifact = serde_json::from_str(line).ok()?;
-    artifact.profile.test.then_some(artifact)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn finds_test_programs_in_messages_of_cargo() {
-        let found = |executable: Option<&str>, is_test: bool| {
-            let message = json!({
-                "target": {"name": "site", "kind": ["test"]},
-                "profile": {"test": is_test},
-                "manifest_path": "/adapter/Cargo.toml",
-                "executable": executable,
-            });
-            test_program(&message.to_string()).map(|artifact| artifact.executable)
-        };
-        assert_eq!(found(Some("/site-1"), true), Some("/site-1".into()));
-        assert_eq!(found(Some("/site"), false), None);
-        assert_eq!(found(None, false), None);
-        assert!(test_program("not of cargo").is_none());
     }
 }

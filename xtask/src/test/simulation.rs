@@ -9,7 +9,6 @@ use anyhow::Result;
 use xtask::{command, paths, progress::Progress};
 
 use super::{
-    lint::cargo,
     options::Options,
     tally::{Tally, e2e_tally, watch},
 };
@@ -69,7 +68,7 @@ fn build(options: &Options, progress: &Progress) -> Result<Command> {
         arguments.extend(["--workspace", "--example=proto-check", "--bin=simulation"]);
         "debug"
     };
-    cargo(&arguments, progress)?;
+    command::run_cargo(&arguments, progress)?;
     let mut simulation = command::background(paths::target().join(folder).join("simulation"));
     simulation.arg("run");
     if options.soak {

@@ -187,6 +187,8 @@ impl Tiers<'_> {
                 clippy::check_tests(self.progress)
             };
             tally += Tally::of("clippy", result, self.progress);
+        } else {
+            tally += Tally::skipped("clippy", &clippy::how_to_install());
         }
         if self.options.has_slow_part() {
             tally += lint::slow_checks(self.progress);
