@@ -43,8 +43,8 @@ async fn install(workstation: &Workstation<'_>) -> Result<()> {
     );
     workstation.run(&commands).await?;
     ensure!(
-        !has_current_providers(workstation).await?,
-        "the first bundle has installed the current providers"
+        current_providers(workstation).await? == 0,
+        "the first bundle has installed a current provider"
     );
     Ok(())
 }
@@ -103,7 +103,7 @@ async fn upgrade(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
     name_bucket(workstation, s3)?;
     follow(workstation, "install import").await?;
     ensure!(
-        has_current_providers(workstation).await?,
+        current_providers(workstation).await? == RELEASED.len(),
         "a provider is not upgraded"
     );
     // The plan ends with 0 only if the file changes nothing.
@@ -154,20 +154,21 @@ async fn restore(workstation: &Workstation<'_>, snapshot: &str) -> Result<()> {
         .await?;
     ensure_data_of_snapshot(workstation).await?;
     ensure!(
-        has_current_providers(workstation).await?,
+        current_providers(workstation).await? == RELEASED.len(),
         "the first providers are back"
     );
     set_label(workstation, true).await
 }
 
-async fn has_current_providers(workstation: &Workstation<'_>) -> Result<bool> {
+/// Counts the providers that run in the version of the workspace.
+async fn current_providers(workstation: &Workstation<'_>) -> Result<usize> {
     let images = workstation
         .kubectl("get deployments --all-namespaces --output=jsonpath={..image}")
         .await?;
-    let mut is_current = true;
+    let mut current = 0;
     for provider in RELEASED {
         let (name, _) = provider.images[0];
-        is_current &= images.contains(&format!("/{name}:{}", provider.version()?));
+        current += usize::from(images.contains(&format!("/{name}:{}", provider.version()?)));
     }
-    Ok(is_current)
+    Ok(current)
 }
