@@ -1,15 +1,13 @@
 //! `basalt-backup import`: creates exported objects in a management cluster.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use manager::client::{Requests, clients};
-use serde_json::Value;
 
 use crate::{
     objects::{Objects, text},
@@ -36,7 +34,7 @@ pub struct Options {
 /// `kubeconfig` is the flag before the command.
 pub async fn run(options: &Options, kubeconfig: Option<&Path>) -> Result<()> {
     let directory = options.directory.display();
-    let objects = read(&options.directory).with_context(|| format!("cannot read {directory}"))?;
+    let objects = transfer::read(&options.directory)?;
     let config =
         proxy::kubeconfig::load(options.kubeconfig.as_deref().or(kubeconfig), None).await?;
     let server = config.cluster_url.clone();
@@ -71,23 +69,4 @@ pub async fn run(options: &Options, kubeconfig: Option<&Path>) -> Result<()> {
         println!("Cluster {name} is imported.");
     }
     Ok(())
-}
-
-/// Both programs write JSON. The parser's error is dropped, because it could quote a Secret.
-fn read(directory: &Path) -> Result<Vec<Value>> {
-    let mut objects = Vec::new();
-    for file in fs::read_dir(directory)? {
-        let file = file?;
-        let object: Value = serde_json::from_slice(&fs::read(file.path())?).unwrap_or_default();
-        let has = |field| !text(&object, field).is_empty();
-        ensure!(
-            ["/apiVersion", "/kind", "/metadata/name"]
-                .into_iter()
-                .all(has),
-            "{} is not an exported object in JSON",
-            file.file_name().display()
-        );
-        objects.push(object);
-    }
-    Ok(objects)
 }

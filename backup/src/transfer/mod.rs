@@ -3,6 +3,7 @@
 //! Unlike `clusterctl move --from-directory`, this keeps the manager of each field. Core removes
 //! only fields that it manages, so otherwise a setting would outlast its removal from a Cluster.
 
+mod directory;
 mod order;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use kube::{
 };
 use serde_json::{Value, json};
 
+pub use self::directory::read;
 use crate::{
     objects::{Objects, Reference, collect_cluster, text},
     store::key::EXPORTED,

@@ -37,10 +37,10 @@ pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
     fs::create_dir(&directory)?;
     run_move(source, path_flag("to-directory", &directory)).await?;
     let mut objects = BTreeSet::new();
-    for file in fs::read_dir(&directory)? {
+    for object in transfer::read(&directory)? {
         let DynamicObject {
             types, metadata, ..
-        } = serde_json::from_slice(&fs::read(file?.path())?)?;
+        } = serde_json::from_value(object)?;
         let types = types.context("clusterctl has saved an object without a kind")?;
         objects.insert(Object {
             api_version: types.api_version,
