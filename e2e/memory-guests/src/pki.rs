@@ -6,7 +6,7 @@ use aws_lc_rs::digest;
 use jiff::Timestamp;
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
-    KeyUsagePurpose, PublicKeyData, SanType,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
 };
 use time::OffsetDateTime;
 use x509_parser::{extensions::GeneralName, parse_x509_certificate, pem::Pem};
@@ -149,7 +149,7 @@ impl Authority {
             params.not_before =
                 time(self.certificate.not_before).unwrap_or(OffsetDateTime::UNIX_EPOCH);
             params.not_after = time(leaf.not_after).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-            let key = KeyPair::generate()?;
+            let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
             Ok::<_, rcgen::Error>((
                 params.signed_by(&key, &self.issuer)?.pem(),
                 key.serialize_pem(),
