@@ -44,7 +44,6 @@ use faults::Progress;
 use run::{Run, Tally};
 use scenario::Scenario;
 
-/// A third of the time of a world is spent in the allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

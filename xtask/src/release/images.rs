@@ -91,6 +91,8 @@ pub fn assemble(
         let config = json!({
             "User": "65532:65532",
             "Entrypoint": [format!("/{path}")],
+            // On a node that always uses huge pages, each heap would grow in steps of 2 MiB.
+            "Env": ["MIMALLOC_ALLOW_THP=0"],
             "WorkingDir": "/",
             "Labels": {"org.opencontainers.image.licenses": "Apache-2.0"},
         });
