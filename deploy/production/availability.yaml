@@ -1,5 +1,5 @@
-# One replica runs the controllers, and all serve webhooks. The largest provider needs 55 MiB for 100 clusters, and
-# 361 MiB for 1,000; see docs/performance.md.
+# One replica runs the controllers, and all serve webhooks. The largest provider needs 361 MiB for 1,000 clusters; see
+# docs/performance.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
