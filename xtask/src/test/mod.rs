@@ -1,8 +1,8 @@
 //! `cargo xtask test`: runs all tests in tiers, and prints the totals.
 //!
-//! Scenarios often wait, so other tiers run beside them: the unit tests from the start, and the API
-//! tests beside the real nodes. All scenarios at once would overload two cores. Lint and simulation
-//! take the CPU time that remains.
+//! Scenarios often wait, so the unit tests run beside them. Lint and simulation take the CPU time
+//! that remains. The tiers with servers run one after another: on two cores, the start of a browser
+//! is enough to stall the etcd of a real node for seconds.
 
 mod all;
 mod artifact;
@@ -108,14 +108,7 @@ fn run_tiers(options: &Options, progress: &Progress) -> Result<Summary> {
         let wanted = lane.iter().filter(|tier| options.wants(**tier));
         wanted.map(|&tier| run_tier(&tiers, tier)).collect()
     };
-    let with_servers = || {
-        let mut results = run_lane(&[Tier::E2e]);
-        results.extend(beside(
-            || run_lane(&[Tier::Api]),
-            || run_lane(&[Tier::Node]),
-        ));
-        results
-    };
+    let with_servers = || run_lane(&[Tier::E2e, Tier::Api, Tier::Node]);
     let results = beside(
         || run_lane(&[Tier::Simulation, Tier::Lint]),
         || beside(|| run_lane(&[Tier::Unit]), with_servers),

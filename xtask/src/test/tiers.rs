@@ -353,7 +353,6 @@ impl Tiers<'_> {
     fn with_root(&self) -> Result<Tally> {
         let prepared = self.prepared()?;
         let mut tally = Tally::default();
-        // These wait while another tier locks the directory of the build.
         let mut scripts = self.ignored(Library("dcs_controller"))?;
         let mut sandbox = self.ignored(Integration("sandbox"))?;
         if packages::find("shellcheck").is_none() {
