@@ -76,13 +76,15 @@ impl<'a> Kubectl<'a> {
             .with_context(|| format!("no {component} pod runs on the nodes {nodes}"))
     }
 
-    /// Runs a command of etcdctl in a pod of etcd.
+    /// Runs a command of etcdctl in a pod of etcd. Its default timeouts of 2 and 5 s are too short
+    /// for a host whose two cores run a whole cluster.
     pub async fn etcdctl(&self, command: &str) -> Result<String> {
         let pod = self.static_pod("etcd").await?;
         let etcdctl = "etcdctl --endpoints=https://127.0.0.1:2379 \
                        --cacert=/etc/kubernetes/pki/etcd/ca.crt \
                        --cert=/etc/kubernetes/pki/etcd/server.crt \
-                       --key=/etc/kubernetes/pki/etcd/server.key";
+                       --key=/etc/kubernetes/pki/etcd/server.key \
+                       --dial-timeout=20s --command-timeout=20s";
         let mut arguments = vec!["exec", "--namespace=kube-system", &pod, "--"];
         arguments.extend(etcdctl.split_whitespace().chain(command.split_whitespace()));
         self.run(&arguments, None).await
