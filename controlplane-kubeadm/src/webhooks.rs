@@ -202,18 +202,17 @@ fn validate(request: &Request, gates: FeatureGates) -> Result<Vec<String>, Vec<F
     }
     let spec: KubeadmControlPlaneSpec = parse(&request.object["spec"], "spec")?;
     let mut found = validation::validate(&spec, gates);
-    let is_update = request.operation == Operation::Update;
-    if is_update && !found.is_empty() {
-        let before =
-            parse(&request.old["spec"], "spec").map(|spec| validation::validate(&spec, gates));
-        validation::retain_new(
-            &mut found,
-            &before.unwrap_or_default(),
-            &request.old,
-            &request.object,
-        );
-    }
-    if is_update {
+    if request.operation == Operation::Update {
+        if !found.is_empty() {
+            let before =
+                parse(&request.old["spec"], "spec").map(|spec| validation::validate(&spec, gates));
+            validation::retain_new(
+                &mut found,
+                &before.unwrap_or_default(),
+                &request.old,
+                &request.object,
+            );
+        }
         found.extend(validation::validate_update(&request.old, &request.object));
     }
     let mut warnings = validation::warnings(&spec);
