@@ -8,9 +8,10 @@ use std::{
 use anyhow::{Result, ensure};
 use clap::Args;
 use manager::client::{Requests, clients};
+use serde_json::Value;
 
 use crate::{
-    objects::{Objects, text},
+    objects::{Objects, Reference, text},
     transfer,
 };
 
@@ -35,6 +36,13 @@ pub struct Options {
 pub async fn run(options: &Options, kubeconfig: Option<&Path>) -> Result<()> {
     let directory = options.directory.display();
     let objects = transfer::read(&options.directory)?;
+    let missing = missing_parts(&objects);
+    ensure!(
+        missing.is_empty(),
+        "{directory} lacks {}. clusterctl silently leaves out an object whose ownerReferences name \
+         a deleted owner, and all its dependents. Check these objects in the source, and try again",
+        missing.join(" and ")
+    );
     let config =
         proxy::kubeconfig::load(options.kubeconfig.as_deref().or(kubeconfig), None).await?;
     let server = config.cluster_url.clone();
@@ -69,4 +77,56 @@ pub async fn run(options: &Options, kubeconfig: Option<&Path>) -> Result<()> {
         println!("Cluster {name} is imported.");
     }
     Ok(())
+}
+
+/// Names each control plane or infrastructure that a Cluster refers to, and that is missing.
+fn missing_parts(objects: &[Value]) -> Vec<String> {
+    let mut missing = Vec::new();
+    for cluster in Objects(objects).of_kind("Cluster") {
+        let namespace = text(cluster, "/metadata/namespace");
+        for field in ["infrastructureRef", "controlPlaneRef"] {
+            let kind = text(&cluster["spec"][field], "/kind");
+            let name = text(&cluster["spec"][field], "/name");
+            let exists = Objects(objects)
+                .of_kind(kind)
+                .map(Reference::to)
+                .any(|found| found.namespace == namespace && found.name == name);
+            if !kind.is_empty() && !exists {
+                missing.push(format!("{kind} {namespace}/{name}"));
+            }
+        }
+    }
+    missing
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn names_the_missing_control_plane_and_infrastructure_of_a_cluster() {
+        let object = |kind: &str, namespace: &str, spec: Value| {
+            let metadata = json!({"namespace": namespace, "name": "a"});
+            json!({"apiVersion": "g/v1", "kind": kind, "metadata": metadata, "spec": spec})
+        };
+        let references = json!({
+            "infrastructureRef": {"kind": "DCSCluster", "name": "a"},
+            "controlPlaneRef": {"kind": "KubeadmControlPlane", "name": "a"},
+        });
+        let mut objects = vec![
+            object("Cluster", "own", references),
+            object("Cluster", "without-references", json!({})),
+            object("DCSCluster", "other", json!({})),
+        ];
+        assert_eq!(
+            missing_parts(&objects),
+            ["DCSCluster own/a", "KubeadmControlPlane own/a"]
+        );
+        objects.push(object("DCSCluster", "own", json!({})));
+        assert_eq!(missing_parts(&objects), ["KubeadmControlPlane own/a"]);
+        objects.push(object("KubeadmControlPlane", "own", json!({})));
+        assert!(missing_parts(&objects).is_empty());
+    }
 }

@@ -2,14 +2,17 @@
 
 use std::{collections::BTreeSet, fs};
 
-use anyhow::{Context, Result};
-use backup::transfer::{self, patch};
+use anyhow::{Context, Result, ensure};
+use backup::{
+    text,
+    transfer::{self, patch},
+};
 use cluster_api::labels::PAUSED;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Api, ResourceExt, api::ListParams, core::DynamicObject};
 use kubectl_basalt::access::read;
 use local_cluster::process::path_flag;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::decide::{ClusterState, Holding};
 use crate::{
@@ -30,14 +33,25 @@ pub async fn run_move(source: &Kubernetes<'_>, destination: String) -> Result<()
         .await
 }
 
-/// Returns the objects that clusterctl would move. It pauses the Cluster meanwhile.
+/// Returns the objects that clusterctl would move. It pauses the Cluster meanwhile. Fails if the
+/// move would lose a part of the Cluster.
 pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
     let directory = source.installation.folder.temporary().join("objects");
     folder::remove(&directory)?;
     fs::create_dir(&directory)?;
+    let of_cluster = source.objects().await?;
     run_move(source, path_flag("to-directory", &directory)).await?;
+    let saved = transfer::read(&directory)?;
+    let left_out = left_out(&of_cluster, &saved);
+    ensure!(
+        left_out.is_empty(),
+        "clusterctl would not move {}. It leaves out an object whose ownerReferences name a \
+         deleted owner, and all its dependents. Kubernetes removes such a reference within a \
+         minute, so try again",
+        left_out.join(", ")
+    );
     let mut objects = BTreeSet::new();
-    for object in transfer::read(&directory)? {
+    for object in saved {
         let DynamicObject {
             types, metadata, ..
         } = serde_json::from_value(object)?;
@@ -50,6 +64,25 @@ pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
         });
     }
     Ok(objects)
+}
+
+/// Names the objects of a Cluster that have an owner, and that clusterctl has not saved.
+fn left_out(of_cluster: &[Value], saved: &[Value]) -> Vec<String> {
+    let uid = |object| text(object, "/metadata/uid");
+    let saved: BTreeSet<_> = saved.iter().map(uid).collect();
+    let has_owner = |object: &&Value| object.pointer("/metadata/ownerReferences/0").is_some();
+    of_cluster
+        .iter()
+        .filter(has_owner)
+        .filter(|object| !saved.contains(uid(object)))
+        .map(|object| {
+            format!(
+                "{} {}",
+                text(object, "/kind"),
+                text(object, "/metadata/name")
+            )
+        })
+        .collect()
 }
 
 pub async fn cluster_state(management: &Kubernetes<'_>) -> Result<ClusterState> {
@@ -126,4 +159,25 @@ fn api(management: &Kubernetes<'_>, object: &Object) -> Result<Api<DynamicObject
         "metadata": {"namespace": object.namespace},
     });
     transfer::api(&management.client, &head)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_the_dependents_that_clusterctl_has_left_out() {
+        let object = |kind: &str, owners: Value| {
+            let metadata = json!({"name": "a", "uid": kind, "ownerReferences": owners});
+            json!({"kind": kind, "metadata": metadata})
+        };
+        let of_cluster = [
+            object("Cluster", json!([])),
+            object("Machine", json!([{"kind": "Cluster"}])),
+            object("Secret", json!([{"kind": "Cluster"}, {"kind": "Deleted"}])),
+            object("ConfigMap", json!([])),
+        ];
+        assert_eq!(left_out(&of_cluster, &of_cluster[..2]), ["Secret a"]);
+        assert!(left_out(&of_cluster, &of_cluster[..3]).is_empty());
+    }
 }
