@@ -1,14 +1,11 @@
 //! Protects the cluster from a deletion by mistake, and the share from its pods.
 
 use anyhow::Result;
-use backup::transfer::patch;
+use backup::transfer::{PROTECTED, patch};
 use kubectl_basalt::{access::read, manifest};
 use serde_json::json;
 
 use crate::kubernetes::Kubernetes;
-
-/// A policy of the DCS provider refuses to delete what has this label.
-const PROTECTED: &str = "infrastructure.cluster.x-k8s.io/protected";
 
 /// Labels the Cluster, the pools in its file, and their namespace.
 pub async fn add(own: &Kubernetes<'_>) -> Result<()> {

@@ -28,6 +28,8 @@ use crate::{
 pub const PAUSED_BY_RESTORE: &str = "operations.cluster.x-k8s.io/paused-by-restore";
 /// Its value if the objects are those of a snapshot, and so may be outdated.
 pub const FROM_SNAPSHOT: &str = "from-snapshot";
+/// A policy of the DCS provider refuses to delete what has this label, unless it is `false`.
+pub const PROTECTED: &str = "infrastructure.cluster.x-k8s.io/protected";
 
 /// Returns the Secret with the backup key for each `EtcdBackup`. No backup contains it.
 pub fn key_secrets(objects: &[Value], key_file: &[u8]) -> Vec<Value> {
@@ -48,17 +50,8 @@ pub fn key_secrets(objects: &[Value], key_file: &[u8]) -> Vec<Value> {
 /// Creates the objects that do not exist, with their namespaces. New Clusters are paused. Of
 /// several copies of an object, the last one counts.
 pub async fn create(client: &Client, objects: &[Value]) -> Result<()> {
-    let namespaces: BTreeSet<_> = objects
-        .iter()
-        .filter_map(|object| object["metadata"]["namespace"].as_str())
-        .collect();
-    for name in namespaces {
-        let metadata = json!({"name": name});
-        create_one(
-            client,
-            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}),
-        )
-        .await?;
+    for namespace in namespaces(objects) {
+        create_one(client, namespace).await?;
     }
     let mut uids = BTreeMap::new();
     for object in order::owners_first(order::named(objects)) {
@@ -67,6 +60,31 @@ pub async fn create(client: &Client, objects: &[Value]) -> Result<()> {
         uids.insert(Reference::to(object), uid);
     }
     Ok(())
+}
+
+/// Returns the namespaces of the objects. That of a protected Cluster is protected too, because its
+/// deletion would delete the Machines.
+fn namespaces(objects: &[Value]) -> Vec<Value> {
+    let names: BTreeSet<_> = objects
+        .iter()
+        .filter_map(|object| object["metadata"]["namespace"].as_str())
+        .collect();
+    let protected: BTreeSet<_> = Objects(objects)
+        .of_kind("Cluster")
+        .filter(|cluster| {
+            let label = cluster["metadata"]["labels"][PROTECTED].as_str();
+            label.is_some_and(|value| value != "false")
+        })
+        .map(|cluster| text(cluster, "/metadata/namespace"))
+        .collect();
+    let namespace = |name| {
+        let mut metadata = json!({"name": name});
+        if protected.contains(name) {
+            metadata["labels"] = json!({PROTECTED: "true"});
+        }
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+    };
+    names.into_iter().map(namespace).collect()
 }
 
 /// Like [`create`], after removing the paused copies of these clusters. It is safe to repeat until
@@ -195,4 +213,28 @@ async fn create_one(client: &Client, mut object: Value) -> Result<String> {
         .await?;
     }
     Ok(created.metadata.uid.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn protects_the_namespace_of_a_protected_cluster() {
+        let cluster = |namespace: &str, labels: Value| {
+            let metadata = json!({"namespace": namespace, "labels": labels});
+            json!({"kind": "Cluster", "metadata": metadata})
+        };
+        let created = namespaces(&[
+            cluster("a", json!({})),
+            cluster("a", json!({PROTECTED: ""})),
+            cluster("b", json!({PROTECTED: "false"})),
+            cluster("c", json!({})),
+        ]);
+        let labels: Vec<_> = created
+            .iter()
+            .map(|namespace| namespace["metadata"]["labels"][PROTECTED].as_str())
+            .collect();
+        assert_eq!(labels, [Some("true"), None, None]);
+    }
 }

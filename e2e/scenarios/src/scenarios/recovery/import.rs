@@ -35,23 +35,20 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     } = shape;
     let protected =
         format!("cluster/{name} dcsiphostnamepool/{name}-workers namespace/{namespace}");
-    let refused = format!(
+    let export = format!(
         "kubectl label {protected} {PROTECTED}=true
-         kubectl delete --wait=false {protected} 2>&1 || true
          mkdir objects
          clusterctl move --config ../releases/clusterctl.yaml --to-directory objects"
     );
-    let output = user.run(environment, &refused).await?;
-    ensure!(
-        output.matches("it is protected").count() == 3,
-        "a deletion was accepted"
-    );
+    user.run(environment, &export).await?;
+    refuses_deletion(environment, &user, &protected).await?;
 
     let before = clusterctl::resources(environment, shape).await?;
     environment.lose_management_cluster().await?;
     user.run(environment, "basalt-backup import objects")
         .await?;
     steps::available(environment, shape, progress).await?;
+    refuses_deletion(environment, &user, &protected).await?;
     let pause = json!({"spec": {"paused": true}});
     let replace = format!(
         "basalt-backup import objects 2>&1 || true
@@ -87,4 +84,18 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     )
     .await?;
     steps::delete(environment, shape, progress).await
+}
+
+async fn refuses_deletion(
+    environment: &mut Environment,
+    user: &User<'_>,
+    objects: &str,
+) -> Result<()> {
+    let delete = format!("kubectl delete --wait=false {objects} 2>&1 || true");
+    let output = user.run(environment, &delete).await?;
+    ensure!(
+        output.matches("it is protected").count() == objects.split(' ').count(),
+        "a deletion was accepted"
+    );
+    Ok(())
 }
