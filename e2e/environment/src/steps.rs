@@ -105,7 +105,8 @@ pub async fn available_within(
 
 /// Whether a Machine is available.
 pub fn is_available(machine: &Machine) -> bool {
-    is_true(machine.conditions(), "Available")
+    // Core writes the conditions of a Machine before the rest of its status.
+    is_true(machine.conditions(), "Available") && machine.node_name().is_some()
 }
 
 /// Whether a cluster has exactly the machines of its shape, and all are available.

@@ -186,7 +186,7 @@ mod tests {
         let status = if available { "True" } else { "False" };
         let object = json!({
             "metadata": {"name": name}, "spec": {"clusterName": cluster, "version": "v1"},
-            "status": {"conditions": [{
+            "status": {"nodeRef": {"name": name}, "conditions": [{
                 "type": "Available", "status": status, "reason": "", "message": "",
                 "lastTransitionTime": "2026-01-02T03:04:05Z",
             }]},
