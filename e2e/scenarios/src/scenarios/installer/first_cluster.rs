@@ -69,9 +69,10 @@ pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
 async fn changes_itself(workstation: &Workstation<'_>) -> Result<()> {
     let before = workstation.vms().await?;
     ensure!(before.len() == 5, "the site has {before:?}");
-    let oldest = "get machines --sort-by=.metadata.creationTimestamp \
+    // The move has created all Machines anew, so their age does not tell which was first.
+    let first = "get machines --sort-by=.status.nodeRef.name \
         --selector=cluster.x-k8s.io/control-plane --output=jsonpath={.items[0].metadata.name}";
-    let machine = workstation.kubectl(oldest).await?;
+    let machine = workstation.kubectl(first).await?;
     let commands = format!(
         ". prod/env
          sed --in-place 's/replicas: 2/replicas: 3/' prod/cluster.yaml
