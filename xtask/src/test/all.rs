@@ -17,7 +17,7 @@ use super::{
     options::{Options, Tier},
     preparation,
     programs::TestPrograms,
-    simulation,
+    run_tier, simulation,
     tally::Tally,
     tiers::{OTHER_TESTS, Tiers},
     whole_commands,
@@ -49,7 +49,7 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
         .filter(|tier| options.wants(**tier))
     {
         tiers.provide_needs(tier)?;
-        total += tiers.run(tier);
+        total += run_tier(&tiers, tier).tally;
         let now = state_of_code()?;
         if now != state {
             if results.exists() {
