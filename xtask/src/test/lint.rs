@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, process::Command};
 use anyhow::Result;
 use xtask::{command, packages, paths, progress::Progress};
 
-use super::{clippy, tally::Tally};
+use super::{clippy, release, tally::Tally};
 use crate::{generate, version};
 
 /// Oldest version of Rust that builds the workspace.
@@ -50,6 +50,8 @@ pub fn slow_checks(progress: &Progress) -> Tally {
         None => Tally::skipped("actionlint", "it is not installed"),
     };
     tally += minimum_rust(progress);
+    let kept = release::is_never_overwritten();
+    tally += Tally::of("a released version is never overwritten", kept, progress);
     tally
 }
 

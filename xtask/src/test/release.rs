@@ -59,7 +59,7 @@ pub fn build_for_arm64(progress: &Progress) -> Result<()> {
 }
 
 fn release(output: &Path) -> Command {
-    let mut xtask = Command::new(&*paths::THIS_PROGRAM);
+    let mut xtask = command::background(&*paths::THIS_PROGRAM);
     xtask.args(["release", "--output"]).arg(output);
     xtask
 }

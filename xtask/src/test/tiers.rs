@@ -29,7 +29,7 @@ use super::{
         TestPrograms,
         TestTarget::{self, Integration, Library},
     },
-    proxies, release, simulation,
+    proxies, simulation,
     tally::{Tally, cargo_tally, e2e_tally, watch},
     whole_commands,
 };
@@ -238,10 +238,6 @@ impl Tiers<'_> {
         if self.options.has_slow_part() {
             tally += self.page_of_simulator()?;
             tally += proxies::run(self)?;
-            let check = "a released version is never overwritten";
-            if self.options.matches(check) {
-                tally += Tally::of(check, release::is_never_overwritten(), self.progress);
-            }
         }
         Ok(tally)
     }
