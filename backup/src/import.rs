@@ -101,32 +101,40 @@ fn missing_parts(objects: &[Value]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use serde_json::json;
 
     use super::*;
 
-    #[test]
-    fn names_the_missing_control_plane_and_infrastructure_of_a_cluster() {
-        let object = |kind: &str, namespace: &str, spec: Value| {
+    #[tokio::test]
+    async fn refuses_a_cluster_without_its_control_plane_or_infrastructure() {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |kind: &str, namespace: &str, spec: Value| {
             let metadata = json!({"namespace": namespace, "name": "a"});
-            json!({"apiVersion": "g/v1", "kind": kind, "metadata": metadata, "spec": spec})
+            let object =
+                json!({"apiVersion": "g/v1", "kind": kind, "metadata": metadata, "spec": spec});
+            let file = directory.path().join(format!("{kind}_{namespace}"));
+            fs::write(file, object.to_string()).unwrap();
         };
+        let options = Options {
+            directory: directory.path().to_owned(),
+            kubeconfig: Some(directory.path().join("missing.kubeconfig")),
+            replace: false,
+        };
+        let error = async || format!("{:#}", run(&options, None).await.unwrap_err());
         let references = json!({
             "infrastructureRef": {"kind": "DCSCluster", "name": "a"},
             "controlPlaneRef": {"kind": "KubeadmControlPlane", "name": "a"},
         });
-        let mut objects = vec![
-            object("Cluster", "own", references),
-            object("Cluster", "without-references", json!({})),
-            object("DCSCluster", "other", json!({})),
-        ];
-        assert_eq!(
-            missing_parts(&objects),
-            ["DCSCluster own/a", "KubeadmControlPlane own/a"]
-        );
-        objects.push(object("DCSCluster", "own", json!({})));
-        assert_eq!(missing_parts(&objects), ["KubeadmControlPlane own/a"]);
-        objects.push(object("KubeadmControlPlane", "own", json!({})));
-        assert!(missing_parts(&objects).is_empty());
+        write("Cluster", "own", references);
+        write("Cluster", "without-references", json!({}));
+        write("DCSCluster", "other", json!({}));
+        let both = "lacks DCSCluster own/a and KubeadmControlPlane own/a.";
+        assert!(error().await.contains(both));
+        write("DCSCluster", "own", json!({}));
+        assert!(error().await.contains("lacks KubeadmControlPlane own/a."));
+        write("KubeadmControlPlane", "own", json!({}));
+        assert!(error().await.contains("missing.kubeconfig"));
     }
 }
