@@ -18,7 +18,7 @@ use kube::{
 };
 use serde_json::{Value, json};
 
-pub use self::directory::read;
+pub use self::{directory::read, order::owners};
 use crate::{
     objects::{Objects, Reference, collect_cluster, text},
     store::key::EXPORTED,
@@ -154,7 +154,8 @@ pub fn api(client: &Client, object: &Value) -> Result<Api<DynamicObject>> {
     })
 }
 
-fn shown(object: &Value) -> String {
+/// Names an object in a message.
+pub fn shown(object: &Value) -> String {
     let Reference {
         kind,
         namespace,
@@ -165,7 +166,7 @@ fn shown(object: &Value) -> String {
 }
 
 fn for_creation(object: &Value, uids: &BTreeMap<Reference, String>) -> Value {
-    let owners = order::owners(object).filter_map(|owner| {
+    let owners = owners(object).filter_map(|owner| {
         let mut renewed = owner.clone();
         renewed["uid"] = json!(order::owner_in(uids, object, owner)?);
         Some(renewed)

@@ -37,6 +37,7 @@ pub fn owner_in<'a, T>(
         })
 }
 
+/// Returns the owner references of an object.
 pub fn owners(object: &Value) -> impl Iterator<Item = &Value> {
     items(object, "/metadata/ownerReferences")
 }

@@ -7,7 +7,7 @@ use backup::{
     text,
     transfer::{self, patch},
 };
-use cluster_api::labels::PAUSED;
+use cluster_api::labels::{MOVE, PAUSED};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Api, ResourceExt, api::ListParams, core::DynamicObject};
 use kubectl_basalt::access::read;
@@ -42,14 +42,7 @@ pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
     let of_cluster = source.objects().await?;
     run_move(source, path_flag("to-directory", &directory)).await?;
     let saved = transfer::read(&directory)?;
-    let left_out = left_out(&of_cluster, &saved);
-    ensure!(
-        left_out.is_empty(),
-        "clusterctl would not move {}. It leaves out an object whose ownerReferences name a \
-         deleted owner, and all its dependents. Kubernetes removes such a reference within a \
-         minute, so try again",
-        left_out.join(", ")
-    );
+    ensure_complete(&of_cluster, &saved)?;
     let mut objects = BTreeSet::new();
     for object in saved {
         let DynamicObject {
@@ -66,23 +59,43 @@ pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
     Ok(objects)
 }
 
-/// Names the objects of a Cluster that have an owner, and that clusterctl has not saved.
-fn left_out(of_cluster: &[Value], saved: &[Value]) -> Vec<String> {
-    let uid = |object| text(object, "/metadata/uid");
-    let saved: BTreeSet<_> = saved.iter().map(uid).collect();
-    let has_owner = |object: &&Value| object.pointer("/metadata/ownerReferences/0").is_some();
-    of_cluster
-        .iter()
-        .filter(has_owner)
-        .filter(|object| !saved.contains(uid(object)))
-        .map(|object| {
-            format!(
-                "{} {}",
-                text(object, "/kind"),
-                text(object, "/metadata/name")
-            )
-        })
-        .collect()
+/// Fails if clusterctl has not saved an object of the Cluster that it is meant to move: a dependent
+/// of another one, or an object with the label for moves. The owners that it lacks are the cause.
+fn ensure_complete(of_cluster: &[Value], saved: &[Value]) -> Result<()> {
+    let is_among = |objects: &[Value], uid: &Value| {
+        objects
+            .iter()
+            .any(|object| object["metadata"]["uid"] == *uid)
+    };
+    let is_meant_to_move = |object: &&Value| {
+        object["metadata"]["labels"][MOVE].is_string()
+            || transfer::owners(object).any(|owner| is_among(of_cluster, &owner["uid"]))
+    };
+    let mut left_out = Vec::new();
+    for object in of_cluster.iter().filter(is_meant_to_move) {
+        if is_among(saved, &object["metadata"]["uid"]) {
+            continue;
+        }
+        let owners: String = transfer::owners(object)
+            .filter(|owner| !is_among(saved, &owner["uid"]))
+            .map(|owner| {
+                format!(
+                    " (owner: {} {})",
+                    text(owner, "/kind"),
+                    text(owner, "/name")
+                )
+            })
+            .collect();
+        left_out.push(transfer::shown(object) + &owners);
+    }
+    ensure!(
+        left_out.is_empty(),
+        "clusterctl would not move {}. It leaves out an object if an owner is deleted, or is not \
+         moved itself. Kubernetes removes the reference to a deleted owner within a minute; remove \
+         any other one from metadata.ownerReferences. Then try again",
+        left_out.join(", ")
+    );
+    Ok(())
 }
 
 pub async fn cluster_state(management: &Kubernetes<'_>) -> Result<ClusterState> {
@@ -165,19 +178,40 @@ fn api(management: &Kubernetes<'_>, object: &Object) -> Result<Api<DynamicObject
 mod tests {
     use super::*;
 
+    /// An object whose UID is its kind, and its owners likewise.
+    fn object(kind: &str, owners: &[&str]) -> Value {
+        let reference = |kind: &&str| json!({"kind": kind, "name": "a", "uid": kind});
+        let owners: Vec<_> = owners.iter().map(reference).collect();
+        let metadata =
+            json!({"namespace": "own", "name": "a", "uid": kind, "ownerReferences": owners});
+        json!({"apiVersion": "v1", "kind": kind, "metadata": metadata})
+    }
+
     #[test]
-    fn names_the_dependents_that_clusterctl_has_left_out() {
-        let object = |kind: &str, owners: Value| {
-            let metadata = json!({"name": "a", "uid": kind, "ownerReferences": owners});
-            json!({"kind": kind, "metadata": metadata})
-        };
+    fn refuses_a_move_without_a_dependent_of_the_cluster() {
         let of_cluster = [
-            object("Cluster", json!([])),
-            object("Machine", json!([{"kind": "Cluster"}])),
-            object("Secret", json!([{"kind": "Cluster"}, {"kind": "Deleted"}])),
-            object("ConfigMap", json!([])),
+            object("Cluster", &[]),
+            object("Machine", &["Cluster", "Deleted"]),
+            object("DCSMachine", &["Machine"]),
         ];
-        assert_eq!(left_out(&of_cluster, &of_cluster[..2]), ["Secret a"]);
-        assert!(left_out(&of_cluster, &of_cluster[..3]).is_empty());
+        let error = ensure_complete(&of_cluster, &of_cluster[..1]).unwrap_err();
+        assert!(error.to_string().starts_with(
+            "clusterctl would not move Machine own/a (owner: Deleted a), \
+             DCSMachine own/a (owner: Machine a)."
+        ));
+        ensure_complete(&of_cluster, &of_cluster).unwrap();
+    }
+
+    #[test]
+    fn a_secret_of_another_controller_stops_a_move_only_if_it_has_the_label() {
+        let mut of_cluster = [
+            object("Cluster", &[]),
+            object("Secret", &["ExternalSecret"]),
+        ];
+        ensure_complete(&of_cluster, &of_cluster[..1]).unwrap();
+        of_cluster[1]["metadata"]["labels"] = json!({MOVE: ""});
+        let error = ensure_complete(&of_cluster, &of_cluster[..1]).unwrap_err();
+        let error = error.to_string();
+        assert!(error.contains("Secret own/a (owner: ExternalSecret a)."));
     }
 }
