@@ -1,8 +1,8 @@
 //! `cargo xtask test`: runs all tests in tiers, and prints the totals.
 //!
 //! Scenarios often wait, so the unit tests run beside them. Lint and simulation take the CPU time
-//! that remains. The tiers with servers run one after another: on two cores, the start of a browser
-//! is enough to stall the etcd of a real node for seconds.
+//! that remains. The tiers with servers run one after another, because the etcd of a real node
+//! misses its deadlines if it shares two cores with them.
 
 mod all;
 mod artifact;
