@@ -1,7 +1,9 @@
-//! A client that writes through the load balancer every 100 ms, each time on a new connection.
+//! A client that writes to the endpoint of a cluster every 100 ms, each time on a new connection.
 
 use std::{
+    fs,
     path::Path,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,6 +25,9 @@ use xtask::progress::Progress;
 /// A leader of etcd drops the writes that reach it while it hands over, which it gives up after a
 /// second.
 const HANDOVER: Duration = Duration::from_secs(2);
+/// Time in which the move of a virtual address excuses a write. keepalived takes longer to notice a
+/// failed API server, so the writes that such a server has lost still count.
+const IN_PROGRESS: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -36,6 +41,8 @@ struct Tally {
 #[derive(Debug)]
 struct Failure {
     began: Timestamp,
+    /// Whether it was in progress when the virtual address moved, which breaks all connections.
+    met_move: bool,
     error: String,
 }
 
@@ -73,6 +80,34 @@ async fn write(config: Config, number: usize) -> Result<()> {
     Ok(())
 }
 
+/// Returns the MAC address that serves an IP address, from the text of the kernel's ARP table.
+fn holder<'a>(table: &'a str, address: &str) -> Option<&'a str> {
+    table.lines().find_map(|line| {
+        let mut columns = line.split_whitespace();
+        (columns.next()? == address).then(|| columns.nth(2))?
+    })
+}
+
+/// Writes once, and describes the failure, if any.
+async fn attempt(config: Config, number: usize) -> Option<Failure> {
+    let arp_table = || fs::read_to_string("/proc/net/arp").unwrap_or_default();
+    let address = config.cluster_url.host().unwrap_or_default().to_owned();
+    let began = Timestamp::now();
+    let before = arp_table();
+    let mut request = pin!(write(config, number));
+    let early = tokio::time::timeout(IN_PROGRESS, &mut request).await;
+    let met_move = holder(&before, &address) != holder(&arp_table(), &address);
+    let written = match early {
+        Ok(written) => written,
+        Err(_) => request.await,
+    };
+    written.err().map(|error| Failure {
+        began,
+        met_move,
+        error: format!("{error:#}"),
+    })
+}
+
 impl Writer {
     pub async fn start(kubeconfig: &Path) -> Result<Self> {
         write(config(kubeconfig).await?, usize::MAX).await?;
@@ -87,15 +122,11 @@ impl Writer {
                 let tally = Arc::clone(&counted);
                 let started = Instant::now();
                 requests.spawn(async move {
-                    let began = Timestamp::now();
-                    let written = write(config, number).await;
+                    let failure = attempt(config, number).await;
                     let mut tally = tally.lock();
                     tally.sent += 1;
                     tally.slowest = tally.slowest.max(started.elapsed());
-                    tally.failures.extend(written.err().map(|error| Failure {
-                        began,
-                        error: format!("{error:#}"),
-                    }));
+                    tally.failures.extend(failure);
                 });
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 while requests.try_join_next().is_some() {}
@@ -115,15 +146,15 @@ impl Writer {
         Ok(())
     }
 
-    /// Prints the figures. Each rollout must have transferred etcd's leadership once, and only etcd
-    /// may have failed a write, at such a moment.
+    /// Prints the figures. Each rollout must have transferred etcd's leadership once. A write may
+    /// have failed only in etcd at such a moment, or because the virtual address moved.
     pub fn finish(
         self,
         environment: &Environment,
         rollouts: usize,
         progress: &Progress,
     ) -> Result<()> {
-        let log = std::fs::read_to_string(
+        let log = fs::read_to_string(
             environment
                 .logs()
                 .join(format!("{}.log", CONTROL_PLANE.name)),
@@ -139,9 +170,10 @@ impl Writer {
             slowest,
         } = &*self.tally.lock();
         progress.line(format!(
-            "{} of {sent} writes failed; the slowest took {slowest:.1?}; transfers of leadership: \
-             {}",
+            "{} of {sent} writes failed, {} of them at a move of the address; the slowest took \
+             {slowest:.1?}; transfers of leadership: {}",
             failures.len(),
+            failures.iter().filter(|failure| failure.met_move).count(),
             transfers.len()
         ));
         ensure!(
@@ -155,7 +187,8 @@ impl Writer {
         };
         let others: Vec<_> = failures
             .iter()
-            .filter(|Failure { began, error }| {
+            .filter(|failure| !failure.met_move)
+            .filter(|Failure { began, error, .. }| {
                 !(is_at_transfer(began) && error.contains("etcdserver"))
             })
             .take(40)
@@ -171,5 +204,19 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         self.task.abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_the_holder_of_exactly_this_address() {
+        let table = "IP address  HW type  Flags  HW address         Mask  Device\n\
+                     192.0.2.10  0x1      0x2    02:00:00:00:00:0a  *     bridge\n\
+                     192.0.2.1   0x1      0x2    02:00:00:00:00:01  *     bridge\n";
+        assert_eq!(holder(table, "192.0.2.1"), Some("02:00:00:00:00:01"));
+        assert_eq!(holder(table, "192.0.2.2"), None);
     }
 }
