@@ -59,8 +59,8 @@ pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
     Ok(objects)
 }
 
-/// Fails if clusterctl has not saved an object of the Cluster that it is meant to move: a dependent
-/// of another one, or an object with the label for moves. The owners that it lacks are the cause.
+/// Fails if clusterctl has not saved a dependent that it is meant to move: one of another object of
+/// the Cluster, or one with the label for moves. The owners that it lacks are the cause.
 fn ensure_complete(of_cluster: &[Value], saved: &[Value]) -> Result<()> {
     let is_among = |objects: &[Value], uid: &Value| {
         objects
@@ -68,8 +68,8 @@ fn ensure_complete(of_cluster: &[Value], saved: &[Value]) -> Result<()> {
             .any(|object| object["metadata"]["uid"] == *uid)
     };
     let is_meant_to_move = |object: &&Value| {
-        object["metadata"]["labels"][MOVE].is_string()
-            || transfer::owners(object).any(|owner| is_among(of_cluster, &owner["uid"]))
+        let has_label = object["metadata"]["labels"][MOVE].is_string();
+        transfer::owners(object).any(|owner| has_label || is_among(of_cluster, &owner["uid"]))
     };
     let mut left_out = Vec::new();
     for object in of_cluster.iter().filter(is_meant_to_move) {
@@ -213,5 +213,8 @@ mod tests {
         let error = ensure_complete(&of_cluster, &of_cluster[..1]).unwrap_err();
         let error = error.to_string();
         assert!(error.contains("Secret own/a (owner: ExternalSecret a)."));
+        // clusterctl never takes one from another namespace.
+        of_cluster[1]["metadata"] = json!({"namespace": "other", "uid": "b", "labels": {MOVE: ""}});
+        ensure_complete(&of_cluster, &of_cluster[..1]).unwrap();
     }
 }
