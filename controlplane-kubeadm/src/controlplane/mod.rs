@@ -131,8 +131,8 @@ struct RetainedState {
     scale_up: Option<ScaleUp>,
     /// The last response of an extension that held the rollout.
     held: Option<HeldRollout>,
-    /// Since when only the kubelet of a Machine has answered the probes of a restore, by name.
-    without_etcd: HashMap<String, Timestamp>,
+    /// What the Machines have answered to the probes of a restore.
+    probes: restore::ProbeHistory,
     /// Since when each reconcile has found a problem, without a new read of the Secrets.
     problem_since: Option<Duration>,
     /// Digest of what users can change in the control plane, as of the last reconcile.

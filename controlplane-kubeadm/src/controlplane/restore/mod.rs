@@ -5,7 +5,11 @@
 mod act;
 pub(super) mod controller;
 mod decide;
+mod history;
 mod observe;
 
 pub use self::act::EFFECTS;
-pub(super) use self::decide::{Decision, decide};
+pub(super) use self::{
+    decide::{Decision, decide},
+    history::ProbeHistory,
+};

@@ -26,6 +26,7 @@ use super::{
         observe::{ManagementState, WorkloadInspection},
     },
     decide::{Probe, RestoreFacts},
+    history::ProbeHistory,
 };
 use crate::{
     credentials::Reader,
@@ -46,13 +47,8 @@ impl ControlPlaneReconciler {
         inspection: &WorkloadInspection,
         facts: &Facts,
     ) -> Vec<RestoreFacts> {
-        if observed.restores.is_empty() {
-            self.retained
-                .lock()
-                .entry(key.clone())
-                .or_default()
-                .without_etcd
-                .clear();
+        if observed.restores.is_empty() || facts.etcd.view().is_some() {
+            self.retained.lock().entry(key.clone()).or_default().probes = ProbeHistory::default();
         }
         let mut all = Vec::new();
         for object in &observed.restores {
@@ -210,9 +206,13 @@ impl ControlPlaneReconciler {
                 self.read_logs(&mut probes, options).await;
             }
         }
-        if !probes.is_empty() {
-            self.date_probes(key, observed, &mut probes);
-        }
+        let unclear_since = if probes.is_empty() {
+            None
+        } else {
+            let mut retained = self.retained.lock();
+            let history = &mut retained.entry(key.clone()).or_default().probes;
+            history.add(&mut probes, observed.now)
+        };
         let receiver = progress
             .as_ref()
             .and_then(|progress| observed.machine(progress.machine.as_ref()?));
@@ -260,6 +260,7 @@ impl ControlPlaneReconciler {
             progress,
             addresses,
             probes,
+            unclear_since,
             ..RestoreFacts::default()
         }
     }
@@ -318,23 +319,6 @@ impl ControlPlaneReconciler {
                     Ok(position) => member.log = position,
                     Err(error) => *probe = Probe::Unusable(error.to_string()),
                 }
-            }
-        }
-    }
-
-    /// Gives the probes at which only a kubelet answers the time of the first such probe.
-    fn date_probes(
-        &self,
-        key: &ObjectKey,
-        observed: &ManagementState,
-        probes: &mut BTreeMap<String, Probe>,
-    ) {
-        let mut retained = self.retained.lock();
-        let first = &mut retained.entry(key.clone()).or_default().without_etcd;
-        first.retain(|name, _| matches!(probes.get(name), Some(Probe::OnlyKubelet(_))));
-        for (name, probe) in probes {
-            if let Probe::OnlyKubelet(since) = probe {
-                *since = *first.entry(name.clone()).or_insert(observed.now);
             }
         }
     }

@@ -66,6 +66,8 @@ pub struct RestoreFacts {
     pub addresses: BTreeMap<String, Vec<IpAddr>>,
     /// What answers at these addresses. Machines are only probed if the decision depends on it.
     pub probes: BTreeMap<String, Probe>,
+    /// Since when one of these answers has been unclear.
+    pub unclear_since: Option<Timestamp>,
     /// What a new control plane Machine needs; read until Machines are deleted.
     pub prerequisites: Prerequisites,
     /// Whether the cluster is its own management cluster.
@@ -159,6 +161,11 @@ impl Probe {
             return None;
         };
         member.voters.contains(&member.id).then_some(member)
+    }
+
+    /// Whether etcd is there, but a repair cannot tell which data it has.
+    pub fn is_unclear(&self) -> bool {
+        matches!(self, Self::Unusable(_)) || self.voter().is_some_and(|voter| voter.log.is_none())
     }
 }
 
@@ -303,7 +310,7 @@ fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
     let decision = match (progress, &restore.unread) {
         (_, Some(error)) => {
             let reason = if progress.is_none() {
-                restore.short_wait(facts.now)
+                restore.short_wait(None, facts.now)
             } else {
                 Reason::InProgress
             };
@@ -330,8 +337,10 @@ fn next(facts: &Facts, restore: &RestoreFacts) -> Decision {
 
 impl RestoreFacts {
     /// Returns the reason of a wait before the confirmation that ends soon, or needs a person.
-    fn short_wait(&self, now: Timestamp) -> Reason {
-        if now.duration_since(self.created) < REACTION {
+    /// It counts from `since`, or from the creation of the restore if that is later.
+    fn short_wait(&self, since: Option<Timestamp>, now: Timestamp) -> Reason {
+        let start = since.map_or(self.created, |since| since.max(self.created));
+        if now.duration_since(start) < REACTION {
             Reason::InProgress
         } else {
             Reason::Blocked
@@ -344,7 +353,7 @@ impl RestoreFacts {
             Some(state) if state.status == "False" => Reason::Blocked.because(&state.message),
             Some(state) => Reason::InProgress.because(&state.message),
             None => self
-                .short_wait(now)
+                .short_wait(None, now)
                 .because("Waiting for the add-on backup, which must be installed"),
         }
     }

@@ -104,6 +104,33 @@ fn repairs_from_the_newest_log_and_keeps_all_survivors() {
     );
 }
 
+/// `kubectl basalt restore` gives up at `Blocked`.
+#[test]
+fn an_unclear_answer_blocks_a_repair_only_if_it_lasts() {
+    let facts = unreachable(3);
+    let led = ProbedMember {
+        log: None,
+        ..repair(3, &[(1, 1)]).probes["m1"].voter().unwrap().clone()
+    };
+    let reset = Probe::Unusable("connection reset".to_owned());
+    for probe in [reset, Probe::Member(led)] {
+        assert!(probe.is_unclear());
+        let reason = |restore_age: i64, problem_age: i64| {
+            let mut restore = RestoreFacts {
+                created: facts.now - restore_age.seconds(),
+                unclear_since: Some(facts.now - problem_age.seconds()),
+                ..repair(3, &[])
+            };
+            restore.probes.insert("m1".to_owned(), probe.clone());
+            next(&facts, &restore).reason
+        };
+        assert_eq!(reason(0, 0), Reason::InProgress);
+        assert_eq!(reason(600, 119), Reason::InProgress);
+        assert_eq!(reason(0, 600), Reason::InProgress);
+        assert_eq!(reason(600, 120), Reason::Blocked);
+    }
+}
+
 #[test]
 fn names_what_prevents_a_repair() {
     let facts = unreachable(3);
