@@ -20,7 +20,10 @@ use crate::{
     invariants,
     scenarios::{
         kubernetes_tests,
-        recovery::data::{expect, newest_snapshot, write},
+        recovery::{
+            control_plane::delete_vms,
+            data::{expect, newest_snapshot, write},
+        },
         user::User,
         workload,
     },
@@ -118,10 +121,10 @@ async fn repair_with_failed_host(environment: &mut Environment, user: &User<'_>)
     let vm = |index: usize| {
         machines[index]
             .node_name()
-            .map(|node| format!("vms/{node}"))
+            .map(str::to_owned)
             .context("a Machine has no Node")
     };
-    let failed = vm(0)?;
+    let failed = format!("vms/{}", vm(0)?);
     environment
         .site
         .request(Method::POST, &format!("{failed}/power-off"), &json!({}))
@@ -143,10 +146,7 @@ async fn repair_with_failed_host(environment: &mut Environment, user: &User<'_>)
             &json!({"status": "unknown"}),
         )
         .await?;
-    environment
-        .site
-        .request(Method::DELETE, &vm(1)?, &json!({}))
-        .await?;
+    delete_vms(environment, user, &[vm(1)?]).await?;
     let repair = format!(
         "kubectl basalt restore {name} --repair --assume-off {machine}
          kubectl wait kubeadmcontrolplane/{name}-control-plane --timeout 10m \
