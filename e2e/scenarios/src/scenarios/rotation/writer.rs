@@ -82,10 +82,20 @@ async fn write(config: Config, number: usize) -> Result<()> {
 
 /// Returns the MAC address that serves an IP address, from the text of the kernel's ARP table.
 fn holder<'a>(table: &'a str, address: &str) -> Option<&'a str> {
+    const RESOLVED: &str = "0x2";
     table.lines().find_map(|line| {
-        let mut columns = line.split_whitespace();
-        (columns.next()? == address).then(|| columns.nth(2))?
+        let columns: Vec<_> = line.split_whitespace().collect();
+        match columns[..] {
+            [ip, _, RESOLVED, mac, ..] if ip == address => Some(mac),
+            _ => None,
+        }
     })
+}
+
+/// Whether two ARP tables name different holders. An entry that has expired shows no move.
+fn has_moved(address: &str, before: &str, after: &str) -> bool {
+    let holders = holder(before, address).zip(holder(after, address));
+    holders.is_some_and(|(old, new)| old != new)
 }
 
 /// Writes once, and describes the failure, if any.
@@ -96,7 +106,7 @@ async fn attempt(config: Config, number: usize) -> Option<Failure> {
     let before = arp_table();
     let mut request = pin!(write(config, number));
     let early = tokio::time::timeout(IN_PROGRESS, &mut request).await;
-    let met_move = holder(&before, &address) != holder(&arp_table(), &address);
+    let met_move = has_moved(&address, &before, &arp_table());
     let written = match early {
         Ok(written) => written,
         Err(_) => request.await,
@@ -212,11 +222,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_the_holder_of_exactly_this_address() {
-        let table = "IP address  HW type  Flags  HW address         Mask  Device\n\
-                     192.0.2.10  0x1      0x2    02:00:00:00:00:0a  *     bridge\n\
-                     192.0.2.1   0x1      0x2    02:00:00:00:00:01  *     bridge\n";
-        assert_eq!(holder(table, "192.0.2.1"), Some("02:00:00:00:00:01"));
-        assert_eq!(holder(table, "192.0.2.2"), None);
+    fn only_another_known_holder_of_exactly_this_address_is_a_move() {
+        let table = |flags: &str, mac: &str| {
+            format!(
+                "IP address  HW type  Flags    HW address         Mask  Device\n\
+                 192.0.2.10  0x1      0x2      02:00:00:00:00:0a  *     bridge\n\
+                 192.0.2.1   0x1      {flags}  {mac}              *     bridge\n"
+            )
+        };
+        let before = table("0x2", "02:00:00:00:00:01");
+        let moved = |after: &str| has_moved("192.0.2.1", &before, after);
+        assert!(moved(&table("0x2", "02:00:00:00:00:02")));
+        assert!(!moved(&before));
+        assert!(!moved(&table("0x0", "00:00:00:00:00:00")));
+        assert!(!moved(""));
     }
 }
