@@ -1,6 +1,7 @@
 //! Moves the objects between the temporary cluster and the new one, so that at most one of them is
 //! ever active.
 
+mod completeness;
 mod decide;
 mod objects;
 

@@ -2,19 +2,19 @@
 
 use std::{collections::BTreeSet, fs};
 
-use anyhow::{Context, Result, ensure};
-use backup::{
-    text,
-    transfer::{self, patch},
-};
-use cluster_api::labels::{MOVE, PAUSED};
+use anyhow::{Context, Result};
+use backup::transfer::{self, patch};
+use cluster_api::labels::PAUSED;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Api, ResourceExt, api::ListParams, core::DynamicObject};
 use kubectl_basalt::access::read;
 use local_cluster::process::path_flag;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::decide::{ClusterState, Holding};
+use super::{
+    completeness::ensure_complete,
+    decide::{ClusterState, Holding},
+};
 use crate::{
     configuration, folder,
     kubernetes::{Kubernetes, is_paused},
@@ -57,45 +57,6 @@ pub async fn record(source: &Kubernetes<'_>) -> Result<BTreeSet<Object>> {
         });
     }
     Ok(objects)
-}
-
-/// Fails if clusterctl has not saved a dependent that it is meant to move: one of another object of
-/// the Cluster, or one with the label for moves. The owners that it lacks are the cause.
-fn ensure_complete(of_cluster: &[Value], saved: &[Value]) -> Result<()> {
-    let is_among = |objects: &[Value], uid: &Value| {
-        objects
-            .iter()
-            .any(|object| object["metadata"]["uid"] == *uid)
-    };
-    let is_meant_to_move = |object: &&Value| {
-        let has_label = object["metadata"]["labels"][MOVE].is_string();
-        transfer::owners(object).any(|owner| has_label || is_among(of_cluster, &owner["uid"]))
-    };
-    let mut left_out = Vec::new();
-    for object in of_cluster.iter().filter(is_meant_to_move) {
-        if is_among(saved, &object["metadata"]["uid"]) {
-            continue;
-        }
-        let owners: String = transfer::owners(object)
-            .filter(|owner| !is_among(saved, &owner["uid"]))
-            .map(|owner| {
-                format!(
-                    " (owner: {} {})",
-                    text(owner, "/kind"),
-                    text(owner, "/name")
-                )
-            })
-            .collect();
-        left_out.push(transfer::shown(object) + &owners);
-    }
-    ensure!(
-        left_out.is_empty(),
-        "clusterctl would not move {}. It leaves out an object if an owner is deleted, or is not \
-         moved itself. Kubernetes removes the reference to a deleted owner within a minute; remove \
-         any other one from metadata.ownerReferences. Then try again",
-        left_out.join(", ")
-    );
-    Ok(())
 }
 
 pub async fn cluster_state(management: &Kubernetes<'_>) -> Result<ClusterState> {
@@ -172,49 +133,4 @@ fn api(management: &Kubernetes<'_>, object: &Object) -> Result<Api<DynamicObject
         "metadata": {"namespace": object.namespace},
     });
     transfer::api(&management.client, &head)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// An object whose UID is its kind, and its owners likewise.
-    fn object(kind: &str, owners: &[&str]) -> Value {
-        let reference = |kind: &&str| json!({"kind": kind, "name": "a", "uid": kind});
-        let owners: Vec<_> = owners.iter().map(reference).collect();
-        let metadata =
-            json!({"namespace": "own", "name": "a", "uid": kind, "ownerReferences": owners});
-        json!({"apiVersion": "v1", "kind": kind, "metadata": metadata})
-    }
-
-    #[test]
-    fn refuses_a_move_without_a_dependent_of_the_cluster() {
-        let of_cluster = [
-            object("Cluster", &[]),
-            object("Machine", &["Cluster", "Deleted"]),
-            object("DCSMachine", &["Machine"]),
-        ];
-        let error = ensure_complete(&of_cluster, &of_cluster[..1]).unwrap_err();
-        assert!(error.to_string().starts_with(
-            "clusterctl would not move Machine own/a (owner: Deleted a), \
-             DCSMachine own/a (owner: Machine a)."
-        ));
-        ensure_complete(&of_cluster, &of_cluster).unwrap();
-    }
-
-    #[test]
-    fn a_secret_of_another_controller_stops_a_move_only_if_it_has_the_label() {
-        let mut of_cluster = [
-            object("Cluster", &[]),
-            object("Secret", &["ExternalSecret"]),
-        ];
-        ensure_complete(&of_cluster, &of_cluster[..1]).unwrap();
-        of_cluster[1]["metadata"]["labels"] = json!({MOVE: ""});
-        let error = ensure_complete(&of_cluster, &of_cluster[..1]).unwrap_err();
-        let error = error.to_string();
-        assert!(error.contains("Secret own/a (owner: ExternalSecret a)."));
-        // clusterctl never takes one from another namespace.
-        of_cluster[1]["metadata"] = json!({"namespace": "other", "uid": "b", "labels": {MOVE: ""}});
-        ensure_complete(&of_cluster, &of_cluster[..1]).unwrap();
-    }
 }
