@@ -250,6 +250,11 @@ async fn finish_move(workstation: &Workstation<'_>) -> Result<()> {
         .await?;
     terminal.wait_for(HALF_DELETED).await?;
     stop(workstation, terminal, "-KILL").await?;
+    // Later, `up` adds the objects that the class lacks, and this is one of them.
+    let outdated = workstation
+        .kubectl(&format!("get {COPIED} --ignore-not-found"))
+        .await?;
+    ensure!(outdated.is_empty(), "the move has brought back {outdated}");
 
     let log_of_core = || fs::read(workstation.private("logs/core.log"));
     let before = log_of_core()?;
@@ -264,10 +269,6 @@ async fn finish_move(workstation: &Workstation<'_>) -> Result<()> {
         log_of_core()? == before,
         "the incomplete source was started"
     );
-    let outdated = workstation
-        .kubectl(&format!("get {COPIED} --ignore-not-found"))
-        .await?;
-    ensure!(outdated.is_empty(), "the move has brought back {outdated}");
     workstation
         .kubectl("get secrets prod-ca prod-etcd prod-proxy prod-sa dcs-credentials registry-login")
         .await
