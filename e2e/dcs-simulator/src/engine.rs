@@ -306,7 +306,8 @@ impl Engine {
         }
     }
 
-    async fn power_off(&self, vm: u64, safe: bool) -> PowerOffResult {
+    /// Powers the guest of a VM off, and waits for its end. The site does not change.
+    pub(crate) async fn power_off(&self, vm: u64, safe: bool) -> PowerOffResult {
         let id = VmId(vm).to_string();
         let how = if safe {
             PowerOff::Safe

@@ -94,8 +94,9 @@ impl Site {
                 .arg(&inputs.images),
         };
         let mut process = Process::start("dcs-simulator", &mut simulator, &dir.join("logs"))?;
+        // The deletion of a VM waits up to 30 s for the end of its guest.
         let http = reqwest::Client::builder()
-            .timeout(Duration::from_secs(10))
+            .timeout(Duration::from_secs(40))
             .build()?;
         let probe = http.get(format!("{control}/healthz"));
         process

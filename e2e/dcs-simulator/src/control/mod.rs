@@ -32,6 +32,7 @@ use crate::{
         files::File,
         inventory::{DatastoreFile, PortGroupFile, TemplateFile},
         policy::Policy,
+        power::PowerOffResult,
         sessions::Account,
     },
     vrm::views,
@@ -53,7 +54,7 @@ pub fn router(engine: Arc<Engine>, load_balancers: Vec<(SocketAddr, Backends)>) 
             "/vms",
             read(|site| site.vms.values().map(|vm| vm_view(site, vm)).collect()),
         )
-        .route("/vms/{vm}", change(DELETE, delete_vm))
+        .route("/vms/{vm}", delete(delete_vm))
         .route("/vms/{vm}/power-off", change(POST, power_off))
         .route("/vms/{vm}/reset", change(POST, reset))
         .route("/vms/{vm}/status", change(PUT, set_status))
@@ -518,11 +519,14 @@ async fn advance_clock(State(engine): App, bytes: Bytes) -> Answer {
     Ok(Json(json!({"now": engine.with(|_, now| now)})))
 }
 
-/// Deletes a VM and its disks, as a user of the portal could.
-fn delete_vm(site: &mut Site, vm: &str, _: IgnoredAny) -> Result<(), ControlError> {
-    let id = find_vm(site, vm)?;
-    site.remove_vm(id, false);
-    Ok(())
+/// Deletes a VM and its disks, as a user of the portal could. Its guest is dead before the answer.
+async fn delete_vm(State(engine): App, Path(vm): Path<String>) -> Answer {
+    let id = engine.with(|site, _| find_vm(site, &vm))?;
+    if engine.power_off(id, false).await == PowerOffResult::Refused {
+        return Err(format!("the guest of VM {vm} cannot be powered off").into());
+    }
+    engine.with(|site, _| site.remove_vm(id, false));
+    Ok(respond(()))
 }
 
 /// Powers a VM off, as a user of the portal could.

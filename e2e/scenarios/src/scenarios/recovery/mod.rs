@@ -1,7 +1,7 @@
 //! Backups, restores and repairs on real nodes, with the commands of the manual.
 
 pub mod bench;
-pub(super) mod control_plane;
+mod control_plane;
 pub(super) mod data;
 pub mod import;
 mod obstacles;

@@ -20,10 +20,7 @@ use crate::{
     invariants,
     scenarios::{
         kubernetes_tests,
-        recovery::{
-            control_plane::delete_vms,
-            data::{expect, newest_snapshot, write},
-        },
+        recovery::data::{expect, newest_snapshot, write},
         user::User,
         workload,
     },
@@ -121,10 +118,10 @@ async fn repair_with_failed_host(environment: &mut Environment, user: &User<'_>)
     let vm = |index: usize| {
         machines[index]
             .node_name()
-            .map(str::to_owned)
+            .map(|node| format!("vms/{node}"))
             .context("a Machine has no Node")
     };
-    let failed = format!("vms/{}", vm(0)?);
+    let failed = vm(0)?;
     environment
         .site
         .request(Method::POST, &format!("{failed}/power-off"), &json!({}))
@@ -146,7 +143,10 @@ async fn repair_with_failed_host(environment: &mut Environment, user: &User<'_>)
             &json!({"status": "unknown"}),
         )
         .await?;
-    delete_vms(environment, user, &[vm(1)?]).await?;
+    environment
+        .site
+        .request(Method::DELETE, &vm(1)?, &json!({}))
+        .await?;
     let repair = format!(
         "kubectl basalt restore {name} --repair --assume-off {machine}
          kubectl wait kubeadmcontrolplane/{name}-control-plane --timeout 10m \
