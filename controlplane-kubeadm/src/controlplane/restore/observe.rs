@@ -207,7 +207,7 @@ impl ControlPlaneReconciler {
             }
         }
         let unclear_since = if probes.is_empty() {
-            None
+            BTreeMap::new()
         } else {
             let mut retained = self.retained.lock();
             let history = &mut retained.entry(key.clone()).or_default().probes;

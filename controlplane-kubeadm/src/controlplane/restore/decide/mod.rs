@@ -66,8 +66,8 @@ pub struct RestoreFacts {
     pub addresses: BTreeMap<String, Vec<IpAddr>>,
     /// What answers at these addresses. Machines are only probed if the decision depends on it.
     pub probes: BTreeMap<String, Probe>,
-    /// Since when one of these answers has been unclear.
-    pub unclear_since: Option<Timestamp>,
+    /// Since when each of these answers that is unclear has been so.
+    pub unclear_since: BTreeMap<String, Timestamp>,
     /// What a new control plane Machine needs; read until Machines are deleted.
     pub prerequisites: Prerequisites,
     /// Whether the cluster is its own management cluster.

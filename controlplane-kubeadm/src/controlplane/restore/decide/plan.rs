@@ -191,14 +191,16 @@ pub(super) fn version_mismatch(
 fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
     // A VM or an etcd that starts or stops breaks connections, and a member notices late that its
     // leader is lost.
-    let unclear = restore.short_wait(restore.unclear_since, facts.now);
+    let unclear =
+        |name: &str| restore.short_wait(restore.unclear_since.get(name).copied(), facts.now);
     for (name, probe) in &restore.probes {
         let may_have_vm = facts
             .machine(name)
             .is_some_and(|machine| !machine.is_deleting() && machine.may_hold_data());
         match probe {
             Probe::Unusable(reason) => {
-                return Err(unclear.because(format!("Machine {name} cannot be used: {reason}")));
+                let message = format!("Machine {name} cannot be used: {reason}");
+                return Err(unclear(name).because(message));
             }
             Probe::NoAddress if may_have_vm && !restore.spec.assume_off.contains(name) => {
                 return blocked(format!(
@@ -225,7 +227,7 @@ fn repair(facts: &Facts, restore: &RestoreFacts) -> Result<Plan, Obstacle> {
                 "etcd on Machine {name} has a leader that does not answer here: open port 2380 of \
                  all control plane machines to the management cluster"
             );
-            return Err(unclear.because(message));
+            return Err(unclear(name).because(message));
         };
         logs.insert(name, log);
     }

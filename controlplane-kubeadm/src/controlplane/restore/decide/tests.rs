@@ -118,7 +118,7 @@ fn an_unclear_answer_blocks_a_repair_only_if_it_lasts() {
         let reason = |restore_age: i64, problem_age: i64| {
             let mut restore = RestoreFacts {
                 created: facts.now - restore_age.seconds(),
-                unclear_since: Some(facts.now - problem_age.seconds()),
+                unclear_since: [("m1".to_owned(), facts.now - problem_age.seconds())].into(),
                 ..repair(3, &[])
             };
             restore.probes.insert("m1".to_owned(), probe.clone());
