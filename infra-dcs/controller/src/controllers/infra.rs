@@ -6,10 +6,13 @@ use manager::ObjectKey;
 
 use crate::api::DCSCluster;
 
-/// Maps a Cluster to its `DCSCluster` when it was paused, resumed or deleted.
+/// Maps a Cluster to its `DCSCluster` when it first refers to it, or was paused, resumed or deleted.
+/// A Cluster of a class gets the reference after its creation, and a cache that lags shows it later
+/// than the `DCSCluster`.
 pub fn map_cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKey> {
     let facts = |cluster: &Cluster| {
         (
+            cluster.spec.infrastructure_ref.clone(),
             cluster.spec.paused,
             cluster.metadata.deletion_timestamp.is_some(),
         )
@@ -38,4 +41,29 @@ pub fn map_cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Vec<ObjectKe
 pub fn is_external(infra: &DCSCluster) -> bool {
     infra.metadata.deletion_timestamp.is_none()
         && infra.annotations().contains_key(labels::MANAGED_BY)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn cluster(spec: &Value) -> Cluster {
+        let metadata = json!({"namespace": "ns", "name": "c"});
+        serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
+    }
+
+    #[test]
+    fn enqueues_infrastructure_when_a_cluster_of_a_class_first_refers_to_it() {
+        let created = cluster(&json!({}));
+        let reference = json!({"apiGroup": "infrastructure.cluster.x-k8s.io", "kind": "DCSCluster", "name": "i"});
+        let referring = cluster(&json!({"infrastructureRef": reference}));
+        assert_eq!(map_cluster(None, Some(&created)), []);
+        assert_eq!(
+            map_cluster(Some(&created), Some(&referring)),
+            [ObjectKey::new("ns", "i")]
+        );
+        assert_eq!(map_cluster(Some(&referring), Some(&referring)), []);
+    }
 }
