@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use cluster_api::{
-    conditions::is_true,
+    conditions::{self, is_true},
     v1beta2::{Cluster, Machine},
 };
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Secret};
@@ -84,7 +84,11 @@ pub async fn available_within(
         let is_available =
             is_true(cluster.conditions(), "Available") && are_available(&machines, shape);
         Ok(wait::met(is_available, || {
-            format!("cluster {} is not available: {now}", shape.name)
+            // The summary of a run repeats only the first line of an error.
+            let cause = conditions::get(cluster.conditions(), "Available")
+                .map(|available| available.message.replace('\n', " "))
+                .unwrap_or_default();
+            format!("cluster {} is not available: {now} ({cause})", shape.name)
         }))
     });
     if let Err(error) = available.await {
