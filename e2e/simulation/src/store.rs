@@ -105,6 +105,14 @@ impl Store {
         listed.map(List::into_fields).unwrap_or_default()
     }
 
+    /// Like [`Self::list`], with the managed fields.
+    pub fn list_with_managers(&self, kind: Kind) -> Vec<Value> {
+        let listed = self
+            .server
+            .list(&kind.target(self.namespace, "", ""), &ListParams::default());
+        items(&json!(listed.ok()), "/items").cloned().collect()
+    }
+
     /// Creates an object if it does not exist.
     pub fn create(&self, kind: Kind, mut object: Value) {
         object["apiVersion"] = kind.api_version().into();

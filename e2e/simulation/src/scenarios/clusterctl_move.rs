@@ -90,7 +90,7 @@ pub(super) async fn attempt(world: &World, random: &SeededRandom) -> bool {
 /// status. An object that was being deleted arrives without its deletion.
 async fn recreate(user: &Store, order: &[Kind], random: &SeededRandom, keeps_owners: bool) {
     let of_kind = |kind: Kind| {
-        user.list(kind)
+        user.list_with_managers(kind)
             .into_iter()
             .map(move |object| (kind, object))
     };
@@ -128,6 +128,9 @@ async fn recreate(user: &Store, order: &[Kind], random: &SeededRandom, keeps_own
                 copy["metadata"]["ownerReferences"] = json!([]);
             }
             user.create(kind, copy);
+            // Otherwise the user would own all fields, and no apply could remove a label.
+            let managers = &object["metadata"]["managedFields"];
+            user.merge(kind, name, json!({"metadata": {"managedFields": managers}}));
             let created = user
                 .get(kind, name)
                 .map(|created| created["metadata"]["uid"].clone());

@@ -61,3 +61,16 @@ fn a_rollout_deletes_the_machine_that_a_move_brings_back(#[values(1, 3)] replica
         wait_until_updated(&world, replicas).await
     });
 }
+
+#[test]
+fn a_label_is_removed_from_machines_that_were_moved() {
+    play(async |world| {
+        running(&world, 1).await?;
+        clusterctl_move::with_control_plane(&world, &world.random).await;
+        let labels = json!({"machineTemplate": {"metadata": {"labels": {"team": null}}}});
+        world
+            .user
+            .merge(KUBEADM_CONTROL_PLANE, "cp", json!({"spec": labels}));
+        wait_until_updated(&world, 1).await
+    });
+}
