@@ -1,7 +1,11 @@
 //! Reads the objects that another management cluster needs to take a cluster over. Secrets are read
 //! by name.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
+    fmt::Debug,
+    time::Duration,
+};
 
 use cluster_api::labels::CLUSTER_NAME;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -13,6 +17,7 @@ use kube::{
 use kubeadm::pki::Purpose;
 use manager::ObjectKey;
 use operations::EtcdBackup;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{
@@ -31,6 +36,11 @@ const LABELLED: [(&str, &str); 6] = [
     (IPAM, "IPAddressClaim"),
 ];
 
+/// How often a list is repeated that the API server has asked to send later.
+const LIST_RETRIES: u32 = 10;
+/// Pause before each repetition.
+const LIST_PAUSE: Duration = Duration::from_secs(1);
+
 /// Returns the objects of the cluster of a backup in a fixed order, without their status. The key
 /// of the backup is not among them.
 pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>> {
@@ -48,9 +58,9 @@ pub async fn collect(client: &Client, backup: &EtcdBackup) -> Result<Vec<Value>>
 /// Like [`collect`], for a cluster that need not have a backup, and may be partly deleted.
 pub async fn collect_cluster(client: &Client, namespace: &str, name: &str) -> Result<Vec<Value>> {
     let api = Api::<EtcdBackup>::namespaced(client.clone(), namespace);
-    let backups = match api.list(&ListParams::default()).await {
+    let backups = match list(&api, &ListParams::default()).await {
         Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
-        listed => listed?.items,
+        listed => listed?,
     };
     let backup = backups
         .iter()
@@ -73,9 +83,8 @@ async fn collect_from(
         let Some((api, resource)) = kinds.api(group, kind, &namespace).await? else {
             continue;
         };
-        let listed = api
-            .list(&ListParams::default().labels(&format!("{CLUSTER_NAME}={name}")))
-            .await?;
+        let of_cluster = ListParams::default().labels(&format!("{CLUSTER_NAME}={name}"));
+        let listed = list(&api, &of_cluster).await?;
         pending.extend(
             listed
                 .into_iter()
@@ -129,6 +138,25 @@ async fn collect_from(
         .into_values()
         .filter(|object| !is_of_identity(object))
         .collect())
+}
+
+/// Lists objects. An API server starts the cache of a custom kind at the first request for it, and
+/// answers lists with 429 until the cache is ready. So after each of its starts, it refuses the
+/// first list of every kind that nobody watches.
+async fn list<K: Clone + Debug + DeserializeOwned>(
+    api: &Api<K>,
+    parameters: &ListParams,
+) -> kube::Result<Vec<K>> {
+    let mut retries = 0;
+    loop {
+        match api.list(parameters).await {
+            Err(kube::Error::Api(status)) if status.code == 429 && retries < LIST_RETRIES => {
+                retries += 1;
+                tokio::time::sleep(LIST_PAUSE).await;
+            }
+            listed => return Ok(listed?.items),
+        }
+    }
 }
 
 /// Returns whether an object is the Secret of an identity. A cluster in the namespace of the
@@ -199,14 +227,15 @@ mod tests {
     use std::sync::Arc;
 
     use cluster_api::v1beta2::{Cluster, Machine};
-    use kube::{CustomResourceExt, api::PostParams};
+    use kube::{CustomResourceExt, api::PostParams, client::Body, core::Status};
     use kube_model::{NumberedSources, Options, Server, transport::HttpServer};
     use serde_json::from_value;
+    use tower::{ServiceExt, service_fn};
 
     use super::*;
 
-    #[tokio::test]
-    async fn omits_the_secret_of_an_identity() {
+    /// Returns a client of a server with the Cluster `c`, which refuses this many lists of Machines.
+    async fn with_cluster(mut refusals: u32) -> Client {
         let options = Options {
             collects_at_once: false,
             ..Options::default()
@@ -217,13 +246,43 @@ mod tests {
                 .iter()
                 .all(|kind| server.install_definition(&json!(kind)))
         );
-        let client = Client::new(HttpServer::new(server, "v1.36.3"), "default");
-        let create = PostParams::default();
+        let server = HttpServer::new(server, "v1.36.3");
+        let service = service_fn(move |request: http::Request<Body>| {
+            let is_refused = refusals > 0 && request.uri().path().ends_with("/machines");
+            refusals -= u32::from(is_refused);
+            let server = server.clone();
+            async move {
+                if is_refused {
+                    let status = Status::failure("storage is (re)initializing", "TooManyRequests");
+                    return Err(kube::Error::Api(status.with_code(429).boxed()).into());
+                }
+                server.oneshot(request).await
+            }
+        });
+        let client = Client::new(service, "default");
         let cluster = Cluster::new("c", Default::default());
         Api::default_namespaced(client.clone())
-            .create(&create, &cluster)
+            .create(&PostParams::default(), &cluster)
             .await
             .unwrap();
+        client
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_a_limited_time_for_the_cache_of_an_api_server() {
+        let starting = with_cluster(LIST_RETRIES).await;
+        let objects = collect_cluster(&starting, "default", "c").await.unwrap();
+        assert_eq!(Objects(&objects).of_kind("Cluster").count(), 1);
+
+        let stuck = with_cluster(LIST_RETRIES + 1).await;
+        let problem = collect_cluster(&stuck, "default", "c").await.unwrap_err();
+        assert!(problem.message.contains("initializing"), "{problem:?}");
+    }
+
+    #[tokio::test]
+    async fn omits_the_secret_of_an_identity() {
+        let client = with_cluster(0).await;
+        let create = PostParams::default();
         for (name, kind) in [("c-ca", "Cluster"), ("site", IDENTITY)] {
             let owner = json!({"apiVersion": "a/v1", "kind": kind, "name": "o", "uid": "u"});
             let secret: Secret =
