@@ -85,8 +85,10 @@ pub async fn run(installation: &Installation, options: &arguments::Rescue) -> Re
     folder::remove(&folder.path.join(report::FILE))?;
     screen.print(&format!("\n{} manages itself.", cluster.name));
 
-    let own = Kubernetes::own(installation).await?;
-    let unmanaged = clusters::unmanaged(&own, &Listing::read(&run.adapter).await?).await?;
+    let own = run.reconnect().await?;
+    let listing = Listing::read(&run.adapter).await?;
+    let unmanaged =
+        waiting::retry(screen, async || clusters::unmanaged(&own, &listing).await).await?;
     ensure!(
         unmanaged.is_empty(),
         "these clusters are not managed yet; see \"Other clusters\" in rescue.md:\n  - {}",
@@ -128,7 +130,7 @@ impl Run<'_> {
                     continue;
                 }
                 Way::Replace(lost) => {
-                    let own = Kubernetes::own(self.installation).await?;
+                    let own = self.reconnect().await?;
                     screen
                         .stage("Deleting the Machines", machines::delete(&own, &lost))
                         .await?;
@@ -139,9 +141,18 @@ impl Run<'_> {
                 }
             }
             session.adopt()?;
-            production::wait(&Kubernetes::own(self.installation).await?).await?;
+            production::wait(&self.reconnect().await?).await?;
             return Ok(true);
         }
+    }
+
+    /// Connects to the cluster after it has answered. While its machines start, the virtual address
+    /// can move again, which breaks connections.
+    async fn reconnect(&self) -> Result<Kubernetes<'_>> {
+        waiting::retry(&self.installation.screen, async || {
+            Kubernetes::own(self.installation).await
+        })
+        .await
     }
 
     fn request(&self) -> Request<'_> {
@@ -244,7 +255,7 @@ impl Run<'_> {
             // The snapshot has brought earlier settings back.
             production::finish(session, &logins, &self.store).await
         } else {
-            production::wait(&Kubernetes::own(installation).await?).await
+            production::wait(&self.reconnect().await?).await
         }
     }
 }
