@@ -131,7 +131,13 @@ impl Spec {
         for mut object in objects {
             let name = text(&object["metadata"], "name")?.replace(&shape.name, "${CLUSTER_NAME}");
             object["metadata"]["name"] = json!(name);
-            documents.push(serde_saphyr::to_string(&object)?);
+            let document = serde_saphyr::to_string(&object)?;
+            if object["kind"] == "ClusterClass" {
+                // clusterctl looks for a class in this file, even if the flavor contains it.
+                fs::write(release.join(format!("clusterclass-{name}.yaml")), document)?;
+            } else {
+                documents.push(document);
+            }
         }
         Ok(fs::write(
             release.join(format!("cluster-template-{}.yaml", self.name())),
