@@ -70,8 +70,9 @@ func attachVolumes(ctx context.Context, proxy framework.ClusterProxy, cluster *c
 		attachment.Name = node.Name
 		attachment.Spec.NodeName = node.Name
 		attachment.Spec.Source.PersistentVolumeName = &node.Name
-		attachment.Status.Attached = true
 		gomega.Expect(workload.Create(ctx, &attachment)).To(gomega.Succeed())
+		attachment.Status.Attached = true
+		gomega.Expect(workload.Status().Update(ctx, &attachment)).To(gomega.Succeed())
 	}
 }
 
