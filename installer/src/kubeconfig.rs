@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use backup::Objects;
 use tempfile::NamedTempFile;
 
-use crate::{configuration, folder, kubernetes::Kubernetes, store::Store};
+use crate::{configuration, folder, kubernetes::Kubernetes, store::Store, waiting};
 
 /// Connects to the cluster. If the kubeconfig is lost, has expired, or is from before a rotation,
 /// the one in the last backup replaces it.
@@ -24,6 +24,12 @@ pub async fn connect<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
         }
         Err(error) => Err(error.context("the folder has no kubeconfig")),
     }
+}
+
+/// Like [`connect`], for a cluster that is known to return. While its machines start, API servers and
+/// the virtual address break connections.
+pub async fn connect_patiently<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
+    waiting::retry(&store.installation.screen, async || connect(store).await).await
 }
 
 async fn recover(store: &Store<'_>) -> Result<()> {

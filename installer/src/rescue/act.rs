@@ -233,7 +233,7 @@ impl Steps<'_> {
         });
         session.adopt()?;
         if self.plan.is_rollback {
-            take_back(session, &self.connect().await?).await?;
+            take_back(session, &kubeconfig::connect_patiently(self.store).await?).await?;
         } else {
             forget(session).await?;
         }
@@ -258,7 +258,7 @@ impl Steps<'_> {
 
     async fn hand_back(&self) -> Result<()> {
         let screen = &self.installation.screen;
-        let own = self.connect().await?;
+        let own = kubeconfig::connect_patiently(self.store).await?;
         // The providers of an old snapshot may not know all fields.
         providers::install(&own).await?;
         let objects = match self.files().returned()? {
@@ -288,7 +288,7 @@ impl Steps<'_> {
 
     async fn resume(&self) -> Result<()> {
         let screen = &self.installation.screen;
-        let own = self.connect().await?;
+        let own = kubeconfig::connect_patiently(self.store).await?;
         let mut listing = Listing::read(self.adapter).await?;
         if self.plan.snapshot.is_some() {
             return waiting::retry(screen, async || {
@@ -308,13 +308,6 @@ impl Steps<'_> {
                 .any(|machine| machine.name == *name && !machine.is(Status::Running))
         });
         machines::delete(&own, &lost).await
-    }
-
-    async fn connect(&self) -> Result<Kubernetes<'_>> {
-        waiting::retry(&self.installation.screen, async || {
-            kubeconfig::connect(self.store).await
-        })
-        .await
     }
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kubectl_basalt::access::terminal;
+use tokio::time::timeout;
 
 use self::{
     act::Steps,
@@ -25,7 +26,6 @@ use crate::{
     configuration, folder, import,
     installation::Installation,
     kubeconfig,
-    kubernetes::Kubernetes,
     logins::{Login, Logins},
     production, providers, report,
     session::Session,
@@ -85,7 +85,7 @@ pub async fn run(installation: &Installation, options: &arguments::Rescue) -> Re
     folder::remove(&folder.path.join(report::FILE))?;
     screen.print(&format!("\n{} manages itself.", cluster.name));
 
-    let own = run.reconnect().await?;
+    let own = kubeconfig::connect_patiently(&run.store).await?;
     let listing = Listing::read(&run.adapter).await?;
     let unmanaged =
         waiting::retry(screen, async || clusters::unmanaged(&own, &listing).await).await?;
@@ -110,8 +110,9 @@ impl Run<'_> {
             return Ok(true);
         }
         let mut has_started_vms = false;
+        let mut has_returned = false;
         loop {
-            let facts = self.examine(session).await?;
+            let facts = self.examine(session, has_returned).await?;
             let way = decide::way(&facts, self.request())?;
             if way != Way::Wait && !self.confirms(&facts, &way).await? {
                 return Ok(false);
@@ -124,13 +125,13 @@ impl Run<'_> {
                         "a VM has stopped again; read its console at the site"
                     );
                     has_started_vms = true;
-                    screen
+                    has_returned = screen
                         .stage("Starting the VMs", self.start(&facts, &urns))
                         .await?;
                     continue;
                 }
                 Way::Replace(lost) => {
-                    let own = self.reconnect().await?;
+                    let own = kubeconfig::connect_patiently(&self.store).await?;
                     screen
                         .stage("Deleting the Machines", machines::delete(&own, &lost))
                         .await?;
@@ -141,18 +142,9 @@ impl Run<'_> {
                 }
             }
             session.adopt()?;
-            production::wait(&self.reconnect().await?).await?;
+            production::wait(&kubeconfig::connect_patiently(&self.store).await?).await?;
             return Ok(true);
         }
-    }
-
-    /// Connects to the cluster after it has answered. While its machines start, the virtual address
-    /// can move again, which breaks connections.
-    async fn reconnect(&self) -> Result<Kubernetes<'_>> {
-        waiting::retry(&self.installation.screen, async || {
-            Kubernetes::own(self.installation).await
-        })
-        .await
     }
 
     fn request(&self) -> Request<'_> {
@@ -172,10 +164,15 @@ impl Run<'_> {
         }
     }
 
-    async fn examine(&self, session: &mut Session<'_>) -> Result<Facts> {
+    /// A cluster that `has_returned` is not taken for silent because of one broken connection.
+    async fn examine(&self, session: &mut Session<'_>, has_returned: bool) -> Result<Facts> {
         let screen = &self.installation.screen;
         let examined = async {
-            let own = kubeconfig::connect(&self.store).await;
+            let own = if has_returned {
+                kubeconfig::connect_patiently(&self.store).await
+            } else {
+                kubeconfig::connect(&self.store).await
+            };
             let own = own
                 .inspect_err(|error| screen.log(&format!("{error:#}")))
                 .ok();
@@ -202,19 +199,18 @@ impl Run<'_> {
         Ok(self.options.yes || terminal::confirms(&self.installation.cluster.name).await?)
     }
 
-    async fn start(&self, facts: &Facts, urns: &[String]) -> Result<()> {
+    /// Returns whether the cluster has answered.
+    async fn start(&self, facts: &Facts, urns: &[String]) -> Result<bool> {
         vms::change(&self.adapter, Action::Start, urns).await?;
         let settled = waiting::retry(&self.installation.screen, async || {
             let own = kubeconfig::connect(&self.store).await?;
             providers::ensure_running(&own).await
         });
         match decide::return_after_start(facts) {
-            Return::Expected => settled.await?,
-            // The next examination shows whether it has returned.
-            Return::Possible => _ = tokio::time::timeout(BOOT_TIME, settled).await,
-            Return::Impossible => {}
+            Return::Expected => settled.await.map(|()| true),
+            Return::Possible => Ok(matches!(timeout(BOOT_TIME, settled).await, Ok(Ok(())))),
+            Return::Impossible => Ok(false),
         }
-        Ok(())
     }
 
     async fn use_temporary_cluster(&self, session: &mut Session<'_>, plan: Rescue) -> Result<()> {
@@ -255,7 +251,7 @@ impl Run<'_> {
             // The snapshot has brought earlier settings back.
             production::finish(session, &logins, &self.store).await
         } else {
-            production::wait(&self.reconnect().await?).await
+            production::wait(&kubeconfig::connect_patiently(&self.store).await?).await
         }
     }
 }
