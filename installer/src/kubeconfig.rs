@@ -26,8 +26,8 @@ pub async fn connect<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
     }
 }
 
-/// Like [`connect`], for a cluster that is known to return. While its machines start, API servers and
-/// the virtual address break connections.
+/// Like [`connect`], for a cluster that is known to return. While its machines start, it can stop
+/// answering again.
 pub async fn connect_patiently<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
     waiting::retry(&store.installation.screen, async || connect(store).await).await
 }
