@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -25,7 +25,9 @@ use crate::{
     cluster::{Role, Shape, Source},
     edit,
     environment::Environment,
-    kinds, management, manifests, process, tree, wait,
+    kinds, management, manifests,
+    network::Guests,
+    process, tree, wait,
 };
 
 /// Timeout for the creation of a cluster on a busy machine with two cores.
@@ -617,8 +619,23 @@ pub async fn dump(environment: &Environment, scenario: &str, shapes: &[Shape]) {
             let _ = fs::write(dir.join(format!("site-{what}.json")), document.to_string());
         }
     }
-    println!(
-        "        objects, consoles and the audit log of the site: {}",
-        dir.display()
-    );
+    if environment.network.guests != Guests::Memory {
+        save_logs_of_nodes(environment, &dir).await;
+    }
+    println!("        objects, consoles and logs: {}", dir.display());
+}
+
+/// Saves the logs of each running VM and of its containers, which are deleted with the cluster.
+async fn save_logs_of_nodes(environment: &Environment, dir: &Path) {
+    const SCRIPT: &str =
+        "journalctl --lines 2000; tail --lines 500 /var/log/pods/*/*/*; ip address";
+    let vms = environment.site.control("vms").await.unwrap_or_default();
+    let vms = vms.as_array().into_iter().flatten();
+    for vm in vms.filter(|vm| vm["status"] == "running") {
+        let id = vm["id"].as_str().unwrap_or_default();
+        let name = vm["name"].as_str().unwrap_or(id);
+        let logs = run_in_guest(environment, id, &["sh", "-c", SCRIPT]).await;
+        let logs = logs.unwrap_or_else(|error| format!("{error:#}"));
+        let _ = fs::write(dir.join(format!("{name}.log")), logs);
+    }
 }

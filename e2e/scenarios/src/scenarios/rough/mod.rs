@@ -4,7 +4,7 @@ mod faults;
 mod journal;
 mod owner;
 
-use std::{fs, time::Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use environment::{Environment, cluster::Shape, edit, steps};
@@ -16,7 +16,7 @@ use self::{
     faults::{Fault, Round},
     journal::Journal,
 };
-use super::{nodes, seeds, user::User, workload};
+use super::{seeds, user::User, workload};
 use crate::invariants;
 
 /// Runs each fault once, and then draws faults for an hour. The seed of a round selects machines
@@ -49,9 +49,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
             random: StdRng::seed_from_u64(seed),
         };
         let survived = survive(round, fault, &journal).await;
-        if survived.is_err() {
-            save_logs(environment, shape).await?;
-        }
         stage.done(survived.context(name)?);
         seed += 1;
         anyhow::Ok(())
@@ -65,17 +62,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     }
     invariants::hold(environment, shape).await?;
     steps::delete(environment, shape, progress).await
-}
-
-/// Saves the logs of each node and of its containers, which are deleted with the cluster.
-async fn save_logs(environment: &Environment, shape: &Shape) -> Result<()> {
-    let script = "journalctl --lines 2000; tail --lines 500 /var/log/pods/*/*/*; ip address";
-    for node in nodes::names(environment, shape).await? {
-        let logs = steps::run_on(environment, shape, &node, script).await;
-        let file = environment.dir.join(format!("{node}.log"));
-        fs::write(file, logs.unwrap_or_else(|error| format!("{error:#}")))?;
-    }
-    Ok(())
 }
 
 /// Returns what happened, and how long the recovery took after the end of the fault.
