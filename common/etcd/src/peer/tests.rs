@@ -3,25 +3,24 @@
 use super::*;
 use crate::testing::{self, Fixture, eventually, free_address, releases};
 
+/// Finds a member by its URL. One that was killed right after its first start can lack the names
+/// of members until it has a leader again.
+fn id_of(member: &testing::Member, peer: &Peer) -> u64 {
+    let urls = [format!("https://{}", member.peer())];
+    let listed = peer.members.iter().find(|listed| listed.urls == urls);
+    assert!(listed.is_some(), "{urls:?} is not in {:?}", peer.members);
+    listed.unwrap().id
+}
+
 async fn read(fixture: &Fixture, member: &testing::Member) -> (Peer, u64) {
     let peer = eventually(async || Peer::read(member.peer(), &fixture.options).await).await;
-    let own = peer
-        .members
-        .iter()
-        .find(|listed| listed.name == member.name)
-        .unwrap()
-        .id;
+    let own = id_of(member, &peer);
     (peer, own)
 }
 
 async fn position(fixture: &Fixture, of: &testing::Member, lost: &testing::Member) -> LogPosition {
     let (peer, own) = read(fixture, of).await;
-    let lost = peer
-        .members
-        .iter()
-        .find(|listed| listed.name == lost.name)
-        .unwrap()
-        .id;
+    let lost = id_of(lost, &peer);
     eventually(async || {
         peer.log_position(own, lost)
             .await
