@@ -7,9 +7,10 @@ use crate::testing::{self, Fixture, eventually, free_address, releases};
 /// of members until it has a leader again.
 fn id_of(member: &testing::Member, peer: &Peer) -> u64 {
     let urls = [format!("https://{}", member.peer())];
-    let listed = peer.members.iter().find(|listed| listed.urls == urls);
-    assert!(listed.is_some(), "{urls:?} is not in {:?}", peer.members);
-    listed.unwrap().id
+    let Some(listed) = peer.members.iter().find(|listed| listed.urls == urls) else {
+        panic!("{urls:?} is not in {:?}", peer.members);
+    };
+    listed.id
 }
 
 async fn read(fixture: &Fixture, member: &testing::Member) -> (Peer, u64) {
