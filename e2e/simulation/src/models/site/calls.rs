@@ -3,9 +3,10 @@
 //! The adapter would refuse a call on the object of another owner. Here it is a violation, so that
 //! the controller is safe without that check too, as it must be where objects have no marks.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use dcs_proto::{MachineError, error::Reason, v1};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Answer, Defect, Site, State};
@@ -16,6 +17,11 @@ pub const NEIGHBOUR: &str = "other";
 /// Maximum number of calls that change one object within [`WINDOW`].
 const MAX_CHANGES: usize = 10;
 const WINDOW: Duration = Duration::from_secs(30);
+
+/// Times at which one process of the provider was to change each object. The provider counts its
+/// calls in memory, so the process that follows a crash knows none of them.
+#[derive(Default)]
+pub(super) struct Changes(Mutex<BTreeMap<String, Vec<Instant>>>);
 
 pub(super) fn is_of_neighbour(owner: Option<&v1::Owner>) -> bool {
     owner.is_some_and(|owner| owner.resource.split('/').next() == Some(NEIGHBOUR))
@@ -60,10 +66,11 @@ impl Site {
         }
     }
 
-    /// Backoff: at most ten calls are to change an object in 30 seconds, however they end.
-    pub(super) fn count_change(&self, object: &str) {
-        let state = &mut *self.state.lock();
-        let times = state.changes.entry(object.to_owned()).or_default();
+    /// Backoff: at most ten calls of a process are to change an object in 30 seconds, however they
+    /// end.
+    pub(super) fn count_change(&self, changes: &Changes, object: &str) {
+        let mut by_object = changes.0.lock();
+        let times = by_object.entry(object.to_owned()).or_default();
         times.retain(|time| time.elapsed() < WINDOW);
         times.push(Instant::now());
         if times.len() > MAX_CHANGES {
@@ -79,10 +86,15 @@ impl Site {
 
     /// Checks a call that changes these objects. Dispute: none does while two management clusters
     /// hold a VM.
-    pub(super) fn check_change(&self, caller: Option<&v1::Owner>, objects: &[&str]) {
+    pub(super) fn check_change(
+        &self,
+        changes: &Changes,
+        caller: Option<&v1::Owner>,
+        objects: &[&str],
+    ) {
         for object in objects {
             self.check_owner(caller, object);
-            self.count_change(object);
+            self.count_change(changes, object);
             let mark = self
                 .state
                 .lock()

@@ -122,8 +122,6 @@ struct State {
     /// URNs of the VMs whose marks the provider does not see. The invariants still know their
     /// owners.
     unmarked: BTreeSet<String>,
-    /// Times of the calls that were to change each object.
-    changes: BTreeMap<String, Vec<Instant>>,
     /// Owner of each rule.
     rule_owners: BTreeMap<String, v1::Owner>,
     rules: BTreeMap<String, v1::ExclusionRule>,

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Answer, BootMedia, COMPUTE_CLUSTER, Defect, FOLDER, NEIGHBOUR, Operation, PASSWORD,
-    PORT_GROUP_URN, Site, State, finished,
+    PORT_GROUP_URN, Site, State, calls::Changes, finished,
 };
 use crate::kinds::DCS_CLUSTER;
 
@@ -23,6 +23,8 @@ use crate::kinds::DCS_CLUSTER;
 #[derive(Clone)]
 pub(super) struct Service {
     pub(super) site: Arc<Site>,
+    /// Earlier calls of the process that makes this one.
+    pub(super) changes: Arc<Changes>,
     /// Whether the task of this call fails.
     pub(super) fails: bool,
     /// Error with which this call is refused.
@@ -55,7 +57,7 @@ impl Service {
         owner: Option<&v1::Owner>,
         objects: &[&str],
     ) -> Answer<MutexGuard<'_, State>> {
-        self.site.check_change(owner, objects);
+        self.site.check_change(&self.changes, owner, objects);
         let state = self.open(session)?;
         objects
             .iter()
@@ -305,7 +307,7 @@ impl MachineService for Service {
     async fn delete_machine(&self, request: Request<v1::DeleteMachineRequest>) -> Reply<v1::Task> {
         let request = request.into_inner();
         self.site
-            .check_change(request.owner.as_ref(), &[&request.urn]);
+            .check_change(&self.changes, request.owner.as_ref(), &[&request.urn]);
         self.check(&request.session)?;
         reply(self.site.delete(&request, self.fails))
     }
@@ -318,7 +320,7 @@ impl MachineService for Service {
             take_over,
         } = request.into_inner();
         self.site.check_owner(owner.as_ref(), &urn);
-        self.site.count_change(&urn);
+        self.site.count_change(&self.changes, &urn);
         let mut state = self.open(&session)?;
         if state.unmarked.contains(&urn) && !take_over {
             return Err(

@@ -202,7 +202,7 @@ fn reports_vm_and_volume_of_object_without_finalizer() {
 
 #[test]
 fn reports_calls_without_an_owner_for_another_namespace_too_often_or_in_a_dispute() {
-    let calls = |namespace: Option<&str>, times: usize, rival: &str| {
+    let calls = |namespace: Option<&str>, calls_by_process: &[usize], rival: &str| {
         violated_rule(|_, site| {
             let urn = create_vm(site, "m", "a");
             site.contest_for(rival);
@@ -211,14 +211,19 @@ fn reports_calls_without_an_owner_for_another_namespace_too_often_or_in_a_disput
                 management_cluster: "mc".to_owned(),
                 ..v1::Owner::default()
             };
-            (0..times).for_each(|_| site.check_change(namespace.map(owner).as_ref(), &[&urn]));
+            let caller = namespace.map(owner);
+            for &calls in calls_by_process {
+                let changes = calls::Changes::default();
+                (0..calls).for_each(|_| site.check_change(&changes, caller.as_ref(), &[&urn]));
+            }
         })
     };
-    assert_eq!(calls(Some("ns"), 10, ""), None);
-    assert_eq!(calls(Some("ns"), 11, ""), Some("backoff"));
-    assert_eq!(calls(Some("ns"), 1, "rival"), Some("dispute"));
+    assert_eq!(calls(Some("ns"), &[10], ""), None);
+    assert_eq!(calls(Some("ns"), &[10, 10], ""), None);
+    assert_eq!(calls(Some("ns"), &[1, 11], ""), Some("backoff"));
+    assert_eq!(calls(Some("ns"), &[1], "rival"), Some("dispute"));
     assert_eq!(
-        [calls(None, 1, ""), calls(Some(NEIGHBOUR), 1, "")],
+        [calls(None, &[1], ""), calls(Some(NEIGHBOUR), &[1], "")],
         [Some("owner"); 2]
     );
 }

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use tonic::{Status, body::Body};
 use tower::{Service as _, service_fn, util::BoxCloneSyncService};
 
-use super::{Defect, Site, service::Service};
+use super::{Defect, Site, calls::Changes, service::Service};
 use crate::{
     faults::CallFault,
     network::{CallError, Network},
@@ -20,18 +20,26 @@ use crate::{
 const DEADLINE: Duration = Duration::from_secs(25);
 const UPLOAD_DEADLINE: Duration = Duration::from_secs(120);
 
-/// Returns the transport for the calls of an instance.
+/// Returns the transport for the calls of one process of an instance.
 pub fn transport(site: &Arc<Site>, network: &Arc<Network>) -> Transport {
     let site = Arc::clone(site);
     let network = Arc::clone(network);
+    let changes = Arc::default();
     BoxCloneSyncService::new(service_fn(move |request: http::Request<Body>| {
-        handle(Arc::clone(&site), Arc::clone(&network), request).boxed()
+        handle(
+            Arc::clone(&site),
+            Arc::clone(&network),
+            Arc::clone(&changes),
+            request,
+        )
+        .boxed()
     }))
 }
 
 async fn handle(
     site: Arc<Site>,
     network: Arc<Network>,
+    changes: Arc<Changes>,
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Status> {
     let method = request
@@ -70,6 +78,7 @@ async fn handle(
                 sleep(time.min(deadline)).await;
                 let _ = MachineServiceServer::new(Service {
                     site,
+                    changes,
                     fails,
                     refusal,
                 })
@@ -87,6 +96,7 @@ async fn handle(
     }
     let response = match MachineServiceServer::new(Service {
         site,
+        changes,
         fails,
         refusal,
     })
