@@ -17,7 +17,8 @@ use serde_json::Value;
 use xtask::progress::Progress;
 
 /// A Deployment whose pods run on different nodes if possible, and a Service. The site's registry
-/// has the image in every repository.
+/// has the image in every repository. The pods must not tolerate a cordon, or they would return to
+/// a node that is being drained.
 pub const WEB: &str = r"
 apiVersion: apps/v1
 kind: Deployment
@@ -28,7 +29,9 @@ spec:
   template:
     metadata: {labels: {app: web}}
     spec:
-      tolerations: [{operator: Exists}]
+      tolerations:
+      - {key: node-role.kubernetes.io/control-plane, effect: NoSchedule}
+      - {operator: Exists, effect: NoExecute}
       topologySpreadConstraints:
       - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: web}}}
       containers: [{name: web, image: registry.k8s.io/web:1.0, ports: [{containerPort: 8080}]}]
