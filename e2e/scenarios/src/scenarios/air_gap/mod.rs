@@ -104,11 +104,12 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         .map(drop)
 }
 
-/// Fails unless the registry has the image under its tag, with the digest that it names.
+/// Fails unless the nodes' login finds the image under its tag, with the digest that it names.
 async fn check_pushed(environment: &mut Environment, user: &User<'_>, image: &str) -> Result<()> {
     let (tagged, digest) = image.split_once("@sha256:").unwrap_or((image, ""));
     let inspect = format!(
-        "skopeo inspect --raw --cert-dir registry-ca docker://{tagged} > manifest\n\
+        "skopeo inspect --raw --cert-dir registry-ca --creds \"puller:$(cat pull-password)\" \
+             docker://{tagged} > manifest\n\
          sha256sum manifest"
     );
     let found = user.run(environment, &inspect).await?;
