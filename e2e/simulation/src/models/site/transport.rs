@@ -68,44 +68,35 @@ async fn handle(
             refusal = refusal.or(Some(overload(number / 2)));
         }
         Some(CallFault::Refuse(_)) => fails = true,
-        Some(CallFault::ProcessLate(time)) if refusal.is_none() => {
-            let deadline = if method == "PutBootMedia" {
-                UPLOAD_DEADLINE
-            } else {
-                DEADLINE
-            };
-            tokio::spawn(async move {
-                sleep(time.min(deadline)).await;
-                let _ = MachineServiceServer::new(Service {
-                    site,
-                    changes,
-                    fails,
-                    refusal,
-                })
-                .call(request)
-                .await;
-                network
-                    .journal
-                    .record(&network.instance, call, "processed late");
-                network.journal.notify();
-                network.journal.run_checks();
-            });
-            return Err(MachineError::new(Reason::OutcomeUnknown, "the call timed out").into());
-        }
         _ => {}
     }
-    let response = match MachineServiceServer::new(Service {
+    let is_refused = refusal.is_some();
+    let mut server = MachineServiceServer::new(Service {
         site,
         changes,
         fails,
         refusal,
-    })
-    .call(request)
-    .await
+    });
+    if let Some(CallFault::ProcessLate(time)) = fault
+        && !is_refused
     {
-        Ok(response) => response,
-        Err(never) => match never {},
-    };
+        let deadline = if method == "PutBootMedia" {
+            UPLOAD_DEADLINE
+        } else {
+            DEADLINE
+        };
+        tokio::spawn(async move {
+            sleep(time.min(deadline)).await;
+            let _ = server.call(request).await;
+            network
+                .journal
+                .record(&network.instance, call, "processed late");
+            network.journal.notify();
+            network.journal.run_checks();
+        });
+        return Err(MachineError::new(Reason::OutcomeUnknown, "the call timed out").into());
+    }
+    let Ok(response) = server.call(request).await;
     let outcome = response
         .headers()
         .get("grpc-status")
