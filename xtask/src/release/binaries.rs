@@ -1,4 +1,4 @@
-//! Static binaries that do not depend on the directory they are built in.
+//! Static binaries that do not depend on where and when they are built.
 
 use std::{env, path::PathBuf, process::Command};
 
@@ -182,6 +182,8 @@ fn build(
         .args(["build", "--locked", "--release", "--target", target])
         .args(arguments)
         .env("CARGO_INCREMENTAL", "0")
+        // The C code of mimalloc contains the date and the time of its compilation.
+        .env("SOURCE_DATE_EPOCH", "0")
         .env(
             "CARGO_ENCODED_RUSTFLAGS",
             static_linking()
