@@ -69,8 +69,7 @@ impl Lists {
     }
 }
 
-/// Creates a cluster from the default template, and runs the conformance tests that have not passed
-/// yet.
+/// Creates a cluster, and runs the conformance tests that have not passed yet.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let focus = env::var(CONFORMANCE_FOCUS).unwrap_or_default();
     let focus = Regex::new(&focus).context(CONFORMANCE_FOCUS)?;
