@@ -1,52 +1,70 @@
 //! Captures the logs of providers, to search them for secrets.
 
-use std::{io, sync::Arc};
+use std::{cell::RefCell, io, sync::Once};
 
-use parking_lot::Mutex;
-use tracing::{dispatcher, subscriber::DefaultGuard};
-use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::{filter::dynamic_filter_fn, layer::SubscriberExt};
 
-/// The logs of this thread since the creation of this value.
-pub struct CapturedLogs {
-    buffer: Buffer,
-    _guard: DefaultGuard,
+thread_local! {
+    /// What this thread has logged, while it captures.
+    static CAPTURED: RefCell<Option<Vec<u8>>> = const { RefCell::new(None) };
 }
 
+/// The logs of this thread since the creation of this value.
+pub struct CapturedLogs(());
+
 impl CapturedLogs {
-    /// Starts to capture. Returns `None` if logs are printed already, because there can be one
-    /// subscriber only.
-    pub fn start() -> Option<Self> {
-        if dispatcher::has_been_set() {
-            return None;
-        }
-        let buffer = Buffer::default();
-        let subscriber = tracing_subscriber::fmt()
-            .with_max_level(tracing::Level::DEBUG)
-            .with_ansi(false)
-            .with_writer(buffer.clone())
-            .finish();
-        Some(Self {
-            buffer,
-            _guard: tracing::subscriber::set_default(subscriber),
-        })
+    /// Starts to capture.
+    pub fn start() -> Self {
+        static SUBSCRIPTION: Once = Once::new();
+        SUBSCRIPTION.call_once(subscribe);
+        CAPTURED.set(Some(Vec::new()));
+        Self(())
     }
 
-    /// Returns the first line that contains one of the secrets.
-    pub fn find(&self, secrets: &[String]) -> Option<String> {
-        let text = self.buffer.0.lock();
-        let text = String::from_utf8_lossy(&text);
-        text.lines()
+    /// Ends the capture, and returns the first line that contains one of the secrets.
+    #[expect(
+        clippy::unused_self,
+        reason = "the value stands for the state of its thread"
+    )]
+    pub fn find(self, secrets: &[String]) -> Option<String> {
+        let text = CAPTURED.take().unwrap_or_default();
+        String::from_utf8_lossy(&text)
+            .lines()
             .find(|line| secrets.iter().any(|secret| line.contains(secret)))
             .map(str::to_owned)
     }
 }
 
-#[derive(Clone, Default)]
-struct Buffer(Arc<Mutex<Vec<u8>>>);
+impl Drop for CapturedLogs {
+    fn drop(&mut self) {
+        CAPTURED.set(None);
+    }
+}
 
-impl io::Write for Buffer {
+/// Sets one subscriber for all threads. With one for each thread, `tracing` would disable a log
+/// statement for all of them if a thread without a subscriber reached it first.
+fn subscribe() {
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::DEBUG)
+        .with_ansi(false)
+        .with_writer(|| Capture)
+        .finish()
+        .with(dynamic_filter_fn(|_, _| {
+            CAPTURED.with_borrow(Option::is_some)
+        }));
+    // `replay --log` has set its own, which prints the logs instead.
+    drop(tracing::subscriber::set_global_default(subscriber));
+}
+
+struct Capture;
+
+impl io::Write for Capture {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        self.0.lock().extend_from_slice(text);
+        CAPTURED.with_borrow_mut(|captured| {
+            if let Some(captured) = captured {
+                captured.extend_from_slice(text);
+            }
+        });
         Ok(text.len())
     }
 
@@ -55,26 +73,30 @@ impl io::Write for Buffer {
     }
 }
 
-impl<'a> MakeWriter<'a> for Buffer {
-    type Writer = Self;
-
-    fn make_writer(&'a self) -> Self {
-        self.clone()
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::thread;
+
     use super::*;
 
+    fn log_in(key: &str) {
+        tracing::debug!(key, "logging in");
+    }
+
     #[test]
-    fn finds_line_that_contains_secret() {
+    fn each_capture_has_only_the_lines_of_its_thread_and_time() {
         let secrets = ["hunter2".to_owned()];
-        let logs = CapturedLogs::start().unwrap();
-        tracing::debug!(address = "10.0.0.1", "connecting");
-        assert_eq!(logs.find(&secrets), None);
-        tracing::info!(key = "hunter2", "logging in");
-        let line = logs.find(&secrets).unwrap();
+        let first = CapturedLogs::start();
+        thread::spawn(|| log_in("hunter2")).join().unwrap();
+        log_in("public");
+        assert_eq!(first.find(&secrets), None);
+
+        let second = CapturedLogs::start();
+        log_in("hunter2");
+        let line = second.find(&secrets).unwrap();
         assert!(line.contains("logging in"), "{line}");
+
+        log_in("hunter2");
+        assert_eq!(CapturedLogs::start().find(&secrets), None);
     }
 }

@@ -77,10 +77,7 @@ pub fn one(scenario: &Scenario, seed: u64, only: Option<&BTreeSet<usize>>) -> Ru
             };
         }
     };
-    let logs = seed
-        .is_multiple_of(LOG_INTERVAL)
-        .then(CapturedLogs::start)
-        .flatten();
+    let logs = seed.is_multiple_of(LOG_INTERVAL).then(CapturedLogs::start);
     runtime.block_on(async {
         let world = World::new(seed, Arc::clone(&plan));
         let journal = Arc::clone(&world.journal);
@@ -91,7 +88,7 @@ pub fn one(scenario: &Scenario, seed: u64, only: Option<&BTreeSet<usize>>) -> Ru
             () = tokio::time::sleep(TIME_LIMIT) => Err(Violation::new("converges", "the scenario does not end")),
         };
         journal.remove_checks();
-        let result = result.and_then(|()| logs.map_or(Ok(()), |logs| check_logs(&logs, &journal)));
+        let result = result.and_then(|()| logs.map_or(Ok(()), |logs| check_logs(logs, &journal)));
         Run {
             seed,
             faults: plan.faults().to_vec(),
@@ -104,7 +101,7 @@ pub fn one(scenario: &Scenario, seed: u64, only: Option<&BTreeSet<usize>>) -> Ru
 }
 
 /// Logs contain no secrets.
-fn check_logs(logs: &CapturedLogs, journal: &Journal) -> Result<(), Violation> {
+fn check_logs(logs: CapturedLogs, journal: &Journal) -> Result<(), Violation> {
     let found = logs.find(&journal.secrets());
     found.map_or(Ok(()), |line| {
         Err(Violation::new(

@@ -61,6 +61,22 @@ fn frees_memory_of_finished_world() {
 }
 
 #[test]
+fn finds_a_secret_in_the_logs_of_later_worlds_too() {
+    let careless = Scenario {
+        run: |world| {
+            world.journal.add_secret("hunter2");
+            tracing::debug!(password = "hunter2", "logging in");
+            Box::pin(async { Ok(()) })
+        },
+        ..*scenario("bootstrap")
+    };
+    for seed in [0, LOG_INTERVAL] {
+        let violation = one(&careless, seed, None).violation;
+        assert_eq!(violation.map(|found| found.rule), Some("no secrets"));
+    }
+}
+
+#[test]
 fn removes_faults_that_a_failure_does_not_need() {
     const IMPOSSIBLE: Scenario = Scenario {
         name: "impossible",
