@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use tempfile::TempDir;
 use xtask::{
     command::{self, git},
@@ -170,10 +170,12 @@ pub fn is_reproducible(progress: &Progress) -> Result<()> {
             let layout = format!("images/{name}-{}", provider.version()?);
             let first = oci_image::digest_of_layout(&paths::test_release().join(&layout))?;
             let second = oci_image::digest_of_layout(&checkout.output().join(&layout))?;
-            ensure!(
-                first == second,
-                "{name} has the digests {first} and {second}"
-            );
+            if first != second {
+                bail!(
+                    "{name} has the digests {first} and {second}; the second build is kept in {}",
+                    checkout.0.keep().display()
+                );
+            }
             progress.line(format!("{name}  {first}"));
         }
     }
