@@ -80,9 +80,14 @@ impl Clusterctl {
         )?)
     }
 
-    /// Installs all providers. Those of this project have the highest versions in the repository.
+    /// Installs all providers, as the manual does. Those of this project have the highest versions
+    /// in the repository.
     pub async fn init(&self, management: &Management, kubeadm: Managers) -> Result<()> {
-        let mut clusterctl = self.command(management, &["init", "--infrastructure=dcs"]);
+        let core = format!(
+            "--core=cluster-api:{}",
+            toolchain::version_of("cluster-api")?
+        );
+        let mut clusterctl = self.command(management, &["init", &core, "--infrastructure=dcs"]);
         match kubeadm {
             Managers::Basalt => clusterctl.args(["--bootstrap=kubeadm", "--control-plane=kubeadm"]),
             Managers::Upstream => clusterctl.args(kubeadm_providers(kubeadm)?),
