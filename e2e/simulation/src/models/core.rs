@@ -142,6 +142,8 @@ impl Core {
             return;
         };
         if is_deleting(machine) {
+            // A machine that was deleted in its creation can still boot, and register a Node.
+            self.copy_status(machine);
             return self.delete_machine(machine);
         }
         self.store
@@ -170,19 +172,18 @@ impl Core {
                     .merge(*kind, text(object, "/metadata/name"), labels);
             }
         }
-        self.copy_status(machine, config.as_ref(), infrastructure.as_ref());
+        self.copy_status(machine);
     }
 
     /// Copies the results of the bootstrap and infrastructure providers to a Machine, and finds its
     /// node.
-    fn copy_status(
-        &self,
-        machine: &Value,
-        config: Option<&(Kind, Arc<Value>)>,
-        infrastructure: Option<&(Kind, Arc<Value>)>,
-    ) {
+    fn copy_status(&self, machine: &Value) {
         let name = text(machine, "/metadata/name");
-        if let Some((_, config)) = config
+        let unless_deleted = |path| {
+            let (_, object) = self.referenced(machine, path)?;
+            (!is_deleting(&object)).then_some(object)
+        };
+        if let Some(config) = &unless_deleted("/spec/bootstrap/configRef")
             && flag(config, "/status/initialization/dataSecretCreated")
             && text(machine, "/spec/bootstrap/dataSecretName").is_empty()
         {
@@ -198,7 +199,7 @@ impl Core {
                 json!({"initialization": {"bootstrapDataSecretCreated": true}}),
             );
         }
-        if let Some((_, infrastructure)) = infrastructure
+        if let Some(infrastructure) = &unless_deleted("/spec/infrastructureRef")
             && flag(infrastructure, "/status/initialization/provisioned")
             && !flag(machine, "/status/initialization/infrastructureProvisioned")
         {

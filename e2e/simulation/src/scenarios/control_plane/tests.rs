@@ -1,9 +1,11 @@
 //! Stories that do not depend on a seed.
 
+use std::sync::Arc;
+
 use rstest::rstest;
 
 use super::*;
-use crate::{journal::Done, world::testing::play};
+use crate::{journal::Done, kinds::NODE, store::finalizers, world::testing::play};
 
 /// Far less than the time that a Machine gets to join.
 const SOON: Duration = Duration::from_secs(120);
@@ -59,6 +61,38 @@ fn a_rollout_deletes_the_machine_that_a_move_brings_back(#[values(1, 3)] replica
         let name = move_during_deletion(&world, &world.random, &mut configuration).await?;
         is_deleted_soon(&world, |machine| machine["metadata"]["name"] == name).await?;
         wait_until_updated(&world, replicas).await
+    });
+}
+
+/// The hook keeps the VM while it may join the only voter.
+#[test]
+fn a_machine_that_is_deleted_before_it_boots_leaves_no_node() {
+    play(async |world| {
+        let mut configuration = running(&world, 1).await?;
+        use_template(&world, &mut configuration, None);
+        let is_being_created = |machine: &Arc<Value>| {
+            !finalizers(machine).is_empty() && text(machine, "/spec/providerID").is_empty()
+        };
+        let being_created = || {
+            world
+                .user
+                .list(SIM_MACHINE)
+                .into_iter()
+                .find(is_being_created)
+        };
+        let has_begun = || being_created().map(drop).ok_or("no VM is created".into());
+        world.wait_until("harness", SOON, has_begun).await?;
+        let machine = being_created().unwrap();
+        let name = text(&machine, "/metadata/name");
+        world.user.delete(MACHINE, name);
+
+        let node = || world.workload.store().within("").get(NODE, name);
+        let has_registered = || node().map(drop).ok_or("the machine has no Node".into());
+        world.wait_until("harness", SOON, has_registered).await?;
+        is_deleted_soon(&world, |machine| machine["metadata"]["name"] == name).await?;
+        wait_until_updated(&world, 1).await?;
+        assert_eq!(node(), None);
+        Ok(())
     });
 }
 
