@@ -4,9 +4,14 @@ use std::path::Path;
 
 use anyhow::Result;
 use serde_json::json;
-use xtask::{command, progress::Progress, providers::NODE_PLUGIN, toolchain};
+use xtask::{
+    command,
+    progress::Progress,
+    providers::NODE_PLUGIN,
+    toolchain::{self, Build},
+};
 
-use crate::environment::{self, Build, Prepared};
+use crate::environment::{self, Prepared};
 
 /// The name of each image, and the path of the program in upstream's image.
 const IMAGES: [(&str, &str); 4] = [
@@ -63,8 +68,8 @@ pub fn prepare_management(prepared: &Prepared, progress: &Progress) -> Result<()
 
 /// Does the same for the node plugin, and for a pod that writes to a volume.
 pub fn prepare_volumes(prepared: &Prepared, progress: &Progress) -> Result<()> {
-    environment::build_products("node plugin", &[NODE_PLUGIN], Build::Debug, progress)?;
-    let plugin = environment::binaries(Build::Debug).join(NODE_PLUGIN);
+    environment::build_products("node plugin", &[NODE_PLUGIN], progress)?;
+    let plugin = environment::binaries().join(NODE_PLUGIN);
     let config = format!(
         "--config={}",
         json!({"Entrypoint": [plugin], "User": NOT_ROOT})

@@ -12,12 +12,12 @@ use xtask::{
     packages,
     progress::Progress,
     providers::{self, RELEASED},
-    toolchain::{self, Needs, Nodes, Selection, etcd},
+    toolchain::{self, Build, Needs, Nodes, Selection, etcd},
 };
 
 use crate::{
     Assets, Bench, Dcs, Fleet,
-    environment::{self, Build, Prepared, prepare, sandbox_problem},
+    environment::{self, Prepared, sandbox_problem},
     release,
 };
 
@@ -33,7 +33,6 @@ pub fn backup(assets: &Assets, progress: &Progress) -> Result<ExitCode> {
     let mut e2e = with_nodes(assets, progress)?;
     packages::ensure_for_test("age", progress)?;
     etcd::directory(etcd::PINNED, progress)?;
-    environment::build_backup(Build::Release, progress)?;
     Err(e2e.arg("backup").exec()).context("cannot start the measurement")
 }
 
@@ -42,13 +41,8 @@ fn with_nodes(assets: &Assets, progress: &Progress) -> Result<Command> {
     if let Some(problem) = sandbox_problem() {
         bail!("sandbox guests cannot run on this host: {problem}");
     }
-    let prepared = prepare(
-        assets.assets.as_deref(),
-        Needs::NODES,
-        Build::Release,
-        true,
-        progress,
-    )?;
+    environment::prepare_host(progress)?;
+    let prepared = prepare(assets, Needs::NODES, progress)?;
     prepared.build_images(None, progress)?;
     Ok(prepared.e2e())
 }
@@ -59,19 +53,36 @@ pub fn fleet(fleet: &Fleet, progress: &Progress) -> Result<ExitCode> {
         nodes: Nodes::None,
         upstream: fleet.options.measured().contains(&Managers::Upstream),
     };
-    packages::ensure_build_tools(progress)?;
-    let programs = Selection::new(needs, Build::Release, fleet.assets.assets.as_deref())?;
-    let mut e2e = Prepared::new(programs.provide(progress)?, build_as_released(progress)?).e2e();
+    let mut e2e = prepare(&fleet.assets, needs, progress)?.e2e();
     e2e.arg("fleet").args(fleet.options.arguments());
     Err(e2e.exec()).context("cannot start the measurement")
+}
+
+/// Measures the creation of many machines.
+pub fn dcs(dcs: &Dcs, progress: &Progress) -> Result<ExitCode> {
+    let mut e2e = prepare(&dcs.assets, Needs::default(), progress)?.e2e();
+    // The API server limits the rate of new machines. Fewer garbage collections leave more CPU time
+    // for that.
+    e2e.env("GOGC", "400")
+        .arg("dcs")
+        .args(dcs.options.arguments());
+    Err(e2e.exec()).context("cannot start the measurement")
+}
+
+/// Builds the Go programs and the binaries of this project for a measurement.
+fn prepare(assets: &Assets, needs: Needs, progress: &Progress) -> Result<Prepared> {
+    packages::ensure_build_tools(progress)?;
+    let programs = Selection::new(needs, Build::Release, assets.assets.as_deref())?;
+    let toolchain = programs.provide(progress)?;
+    Ok(Prepared::new(toolchain, build_as_released(progress)?))
 }
 
 /// Returns a directory with the products as a release has them, and with the test platform as tests
 /// build it. Linking and the features of libraries change the memory that a provider needs.
 fn build_as_released(progress: &Progress) -> Result<PathBuf> {
     let platform = ["e2e", "basalt-dcs-simulator"];
-    environment::build_products("test platform", &platform, Build::Debug, progress)?;
-    let of_platform = environment::binaries(Build::Debug);
+    environment::build_products("test platform", &platform, progress)?;
+    let of_platform = environment::binaries();
     let of_products = release::binaries::build_native_products(progress)?;
 
     let mut binaries = platform.map(|name| (name, of_platform.join(name))).to_vec();
@@ -79,22 +90,4 @@ fn build_as_released(progress: &Progress) -> Result<PathBuf> {
         binaries.push((name, of_products.join(name)));
     }
     toolchain::link(&binaries)
-}
-
-/// Measures the creation of many machines.
-pub fn dcs(dcs: &Dcs, progress: &Progress) -> Result<ExitCode> {
-    let mut e2e = prepare(
-        dcs.assets.assets.as_deref(),
-        Needs::default(),
-        Build::Release,
-        false,
-        progress,
-    )?
-    .e2e();
-    // The API server limits the rate of new machines. Fewer garbage collections leave more CPU time
-    // for that.
-    e2e.env("GOGC", "400")
-        .arg("dcs")
-        .args(dcs.options.arguments());
-    Err(e2e.exec()).context("cannot start the measurement")
 }

@@ -9,12 +9,11 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-pub use xtask::toolchain::Build;
 use xtask::{
     command, host, packages, paths,
     progress::Progress,
     proxy, root,
-    toolchain::{Needs, Selection},
+    toolchain::{Build, Needs, Selection},
 };
 
 /// Binaries of this project that every environment runs.
@@ -123,7 +122,6 @@ impl Prepared {
 pub fn prepare(
     assets: Option<&Path>,
     needs: Needs,
-    build: Build,
     sandboxes: bool,
     progress: &Progress,
 ) -> Result<Prepared> {
@@ -132,27 +130,27 @@ pub fn prepare(
     } else {
         packages::ensure_build_tools(progress)
     }?;
-    let programs = Selection::new(needs, build, assets)?;
+    let programs = Selection::new(needs, Build::Debug, assets)?;
     // All three have long phases that use one core or none, so running them at the same time saves
     // time.
     let toolchain = thread::scope(|scope| {
         let toolchain = scope.spawn(|| programs.provide(progress));
         let all = [BINARIES, &["e2e", "kubectl-basalt"]].concat();
-        build_products("providers", &all, build, progress)?;
+        build_products("providers", &all, progress)?;
         if sandboxes {
-            build_image_base(build, progress)?;
+            build_image_base(progress)?;
         }
         toolchain
             .join()
             .map_err(|_| anyhow!("the build of the Go programs panicked"))?
     })?;
-    Ok(Prepared::new(toolchain, binaries(build)))
+    Ok(Prepared::new(toolchain, binaries()))
 }
 
 /// Runs the simulator to build the Debian system of the guest image, which needs no Go program.
-pub fn build_image_base(build: Build, progress: &Progress) -> Result<()> {
+pub fn build_image_base(progress: &Progress) -> Result<()> {
     let stage = progress.stage("base of the guest image");
-    let mut base = root::command(binaries(build).join("basalt-dcs-simulator"));
+    let mut base = root::command(binaries().join("basalt-dcs-simulator"));
     command::run(
         base.args(["image", "base", "--cache"]).arg(images()),
         &stage,
@@ -193,12 +191,9 @@ pub fn sandbox_problem() -> Option<String> {
     (!problems.is_empty()).then(|| problems.join("; "))
 }
 
-/// Returns the directory with the binaries of this project.
-pub fn binaries(build: Build) -> PathBuf {
-    paths::target().join(match build {
-        Build::Debug => "debug",
-        Build::Release => "release",
-    })
+/// Returns the directory with the debug builds of this project.
+pub fn binaries() -> PathBuf {
+    paths::target().join("debug")
 }
 
 fn images() -> PathBuf {
@@ -206,17 +201,12 @@ fn images() -> PathBuf {
 }
 
 /// Builds the add-on for backups, whose dependencies few commands need.
-pub fn build_backup(build: Build, progress: &Progress) -> Result<()> {
-    build_products("backup", &["basalt-backup"], build, progress)
+pub fn build_backup(progress: &Progress) -> Result<()> {
+    build_products("backup", &["basalt-backup"], progress)
 }
 
 /// Builds binaries of this project. `title` names them in the progress.
-pub fn build_products(
-    title: &str,
-    binaries: &[&str],
-    build: Build,
-    progress: &Progress,
-) -> Result<()> {
+pub fn build_products(title: &str, binaries: &[&str], progress: &Progress) -> Result<()> {
     let stage = progress.stage(format!("cargo build ({title})"));
     // With the same priority as Go, each build uses the cores while the other links or downloads.
     let mut cargo = command::background_cargo();
@@ -224,12 +214,9 @@ pub fn build_products(
     for binary in binaries {
         cargo.args(["--bin", binary]);
     }
-    match build {
-        // Any example enables the same features of dependencies as tests do, so the demo and the
-        // tests share one build.
-        Build::Debug => cargo.args(["--example", "proto-check"]),
-        Build::Release => cargo.arg("--release"),
-    };
+    // Any example enables the same features of dependencies as tests do, so the demo and the tests
+    // share one build.
+    cargo.args(["--example", "proto-check"]);
     command::run(&mut cargo, &stage)?;
     stage.done("");
     Ok(())

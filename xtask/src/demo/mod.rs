@@ -25,13 +25,13 @@ use xtask::{
     progress::Progress,
     root,
     run_folder::RunFolder,
-    toolchain::{Needs, Nodes, Selection, etcd},
+    toolchain::{Build, Needs, Nodes, Selection, etcd},
 };
 
 use self::{estimate::Estimate, running::Running};
 use crate::{
     BootFormat, Demo, Guests,
-    environment::{self, BINARIES, Build, Prepared},
+    environment::{self, BINARIES, Prepared},
     image, qemu,
 };
 
@@ -65,7 +65,7 @@ pub fn run(options: &Demo, progress: &Progress) -> Result<ExitCode> {
     };
     let mut programs = Selection::new(needs, Build::Debug, options.assets.assets.as_deref())?;
     programs.use_installed(progress)?;
-    let has_providers = environment::binaries(Build::Debug).join(PROGRAM).is_file();
+    let has_providers = environment::binaries().join(PROGRAM).is_file();
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let estimate = Estimate::new(has_providers, &programs.missing(), guests, cores);
     announce(guests, &estimate, progress);
@@ -101,25 +101,22 @@ fn start(
     let toolchain = thread::scope(|scope| {
         let toolchain = scope.spawn(|| programs.management().provide(progress));
         let binaries = [BINARIES, &[PROGRAM]].concat();
-        environment::build_products("providers", &binaries, Build::Debug, progress)?;
+        environment::build_products("providers", &binaries, progress)?;
         if guests != Guests::Memory {
-            environment::build_image_base(Build::Debug, progress)?;
+            environment::build_image_base(progress)?;
         }
         toolchain
             .join()
             .unwrap_or_else(|cause| panic::resume_unwind(cause))
     })?;
-    let management = Prepared::new(toolchain, environment::binaries(Build::Debug));
+    let management = Prepared::new(toolchain, environment::binaries());
     let mut command = command(options, guests, &management, progress)?;
     if let Some(folder) = user_folder {
         sudo::prepare(folder, &management.tool("kubectl"), &mut command)?;
     }
     let demo = Running::start(command, progress)?;
     if guests != Guests::Memory {
-        let nodes = Prepared::new(
-            programs.provide(progress)?,
-            environment::binaries(Build::Debug),
-        );
+        let nodes = Prepared::new(programs.provide(progress)?, environment::binaries());
         nodes.build_images(None, progress)?;
         if guests == Guests::Qemu {
             qemu::prepare(&nodes, image::NODE_IMAGE, progress)?;
@@ -130,10 +127,10 @@ fn start(
 
 /// Builds what only the user of a running cluster needs. Memory guests have no data to back up.
 fn build_tools(guests: Guests, progress: &Progress) -> Result<()> {
-    environment::build_products("plugin", &["kubectl-basalt"], Build::Debug, progress)?;
+    environment::build_products("plugin", &["kubectl-basalt"], progress)?;
     if guests != Guests::Memory {
         packages::ensure_for_test("age", progress)?;
-        environment::build_backup(Build::Debug, progress)?;
+        environment::build_backup(progress)?;
         etcd::directory(etcd::PINNED, progress)?;
     }
     Ok(())

@@ -11,17 +11,17 @@ use anyhow::Result;
 use xtask::{command, paths, progress::Progress};
 
 use super::binaries;
-use crate::environment::{self, Build};
+use crate::environment;
 
 /// Builds the programs of the product, and returns a directory with smaller copies of them.
 pub fn build_products(progress: &Progress) -> Result<PathBuf> {
     let names = binaries::products();
-    environment::build_products("release", &names, Build::Debug, progress)?;
+    environment::build_products("release", &names, progress)?;
     let directory = paths::target().join("stripped");
     fs::create_dir_all(&directory)?;
     for name in names {
         let mut strip = Command::new("strip");
-        strip.arg(environment::binaries(Build::Debug).join(name));
+        strip.arg(environment::binaries().join(name));
         command::output(strip.arg("-o").arg(directory.join(name)))?;
     }
     Ok(directory)

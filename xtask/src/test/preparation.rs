@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Guests,
-    environment::{self, Build, Prepared},
+    environment::{self, Prepared},
     image, qemu,
 };
 
@@ -49,13 +49,7 @@ pub fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared
     } else {
         Needs::default()
     };
-    let prepared = environment::prepare(
-        options.assets.as_deref(),
-        needs,
-        Build::Debug,
-        sandboxes,
-        progress,
-    )?;
+    let prepared = environment::prepare(options.assets.as_deref(), needs, sandboxes, progress)?;
     Ok(Some(prepared))
 }
 
@@ -95,7 +89,7 @@ pub fn provide_needs(
             Need::ClusterApiSpecs => _ = toolchain::cluster_api::specs(progress)?,
             Need::Backup => {
                 packages::ensure_for_test("age", progress)?;
-                environment::build_backup(Build::Debug, progress)?;
+                environment::build_backup(progress)?;
                 etcd::directory(etcd::PINNED, progress)?;
             }
             Need::KubernetesTests => crate::test_images::prepare(prepared, progress)?,

@@ -6,7 +6,7 @@ use anyhow::Result;
 use xtask::packages;
 
 use super::{programs::TestTarget::Integration, tally::Tally, tiers::Tiers};
-use crate::environment::{self, Build};
+use crate::environment;
 
 /// The proxies and their packages. The package `tinyproxy` would start a service.
 const PROXIES: [(&str, &str); 2] = [("tinyproxy", "tinyproxy-bin"), ("microsocks", "microsocks")];
@@ -19,11 +19,8 @@ pub fn run(tiers: &Tiers<'_>) -> Result<Tally> {
     if let Err(reason) = packages::require(&PROXIES, tiers.progress) {
         return Ok(Tally::skipped("real proxies", &format!("{reason:#}")));
     }
-    environment::build_backup(Build::Debug, tiers.progress)?;
+    environment::build_backup(tiers.progress)?;
     let kubectl = tiers.prepared()?.tool("kubectl");
-    let directories = env::join_paths([
-        environment::binaries(Build::Debug),
-        kubectl.with_file_name(""),
-    ])?;
+    let directories = env::join_paths([environment::binaries(), kubectl.with_file_name("")])?;
     tiers.run_tests(tests.env("BASALT_PROGRAMS", directories))
 }

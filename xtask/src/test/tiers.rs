@@ -16,7 +16,7 @@ use xtask::{
     packages, paths,
     progress::Progress,
     results::Outcome,
-    toolchain::{self, etcd},
+    toolchain::{self, Build, etcd},
 };
 
 use super::{
@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     Guests,
-    environment::{self, Build, Prepared},
+    environment::{self, Prepared},
 };
 
 /// Environments in which scenarios with memory guests run at the same time. They mostly wait.
