@@ -122,11 +122,16 @@ fn check_secrets(name: &str, object: &Value, secrets: &[String]) -> Result<(), V
     Ok(())
 }
 
+/// Suspends the faults, and waits until the earlier ones have no effect any more.
+pub async fn let_faults_pass(world: &World) {
+    world.faults.set_suspended(true);
+    sleep(SETTLE_TIME).await;
+}
+
 /// Providers write nothing but their Lease, and poll no Secret, when a cluster is in its
 /// desired state and no fault occurs.
 pub async fn check_idle(world: &World) -> Result<(), Violation> {
-    world.faults.set_suspended(true);
-    sleep(SETTLE_TIME).await;
+    let_faults_pass(world).await;
     let before = world.journal.entries().len();
     sleep(IDLE_TIME).await;
     world.faults.set_suspended(false);

@@ -40,6 +40,8 @@ pub(super) enum When {
     Anytime,
     /// All machines run but the added one, which is new.
     OthersRun,
+    /// As `OthersRun`, and no call or event is delayed.
+    NothingIsLate,
     AllRun,
 }
 
@@ -111,6 +113,15 @@ impl Case {
     pub(super) const fn with_disks(self) -> Self {
         Self {
             has_disks: Some(true),
+            ..self
+        }
+    }
+
+    /// For a fault that removes a finalizer. A call that the provider has made with this finalizer
+    /// could otherwise reach the site without it.
+    pub(super) const fn when_nothing_is_late(self) -> Self {
+        Self {
+            when: When::NothingIsLate,
             ..self
         }
     }

@@ -197,6 +197,7 @@ pub(super) const CASES: &[Case] = &[
             Ok(())
         },
     )
+    .when_nothing_is_late()
     .in_status(),
     Case::anytime(
         DCS_MACHINE,

@@ -22,7 +22,7 @@ use self::{
     case::{Case, Problem, When},
     story::{ADDED, Story},
 };
-use super::{dcs, user::User};
+use super::{checks::let_faults_pass, dcs, user::User};
 use crate::{
     faults::RunSize,
     journal::Violation,
@@ -128,6 +128,10 @@ async fn cause(story: &Story<'_>, case: &Case) -> Result<(), Violation> {
             .await;
         }
         When::OthersRun | When::AllRun => settle().await?,
+        When::NothingIsLate => {
+            settle().await?;
+            let_faults_pass(world).await;
+        }
     }
     dcs::create_machine(&world.user, ADDED);
     (case.prepare)(story);
