@@ -10,6 +10,7 @@ use crate::{
     edit,
     environment::Environment,
     flavor::{self, Flavor},
+    manifests,
     mirror::Mirror,
     network::Guests,
 };
@@ -100,6 +101,25 @@ pub fn allow_one_cpu(objects: &mut [Value]) -> Result<()> {
         .find(|variable| variable["name"] == "size")
         .context("the class has no variable size")?;
     size["schema"]["openAPIV3Schema"]["properties"]["cpus"]["minimum"] = json!(1);
+    Ok(())
+}
+
+/// Lets the class's flannel check its firewall rules once an hour instead of every 5 s. Each check
+/// starts iptables many times, which takes up to a third of an emulated CPU. flannel has a CPU
+/// request and the pods of tests have none, so they would get too little to answer their probes.
+pub fn slow_down_flannel(objects: &mut [Value]) -> Result<()> {
+    let manifest = objects
+        .iter_mut()
+        .find_map(|object| object.pointer_mut("/data/flannel.yaml"))
+        .context("the class has no add-on flannel")?;
+    let mut documents = manifests::documents(manifest.as_str().unwrap_or_default())?;
+    edit::find(&mut documents, "DaemonSet", "flannel")?
+        .pointer_mut("/spec/template/spec/containers/0/env")
+        .and_then(Value::as_array_mut)
+        .context("flannel has no environment variables")?
+        .push(json!({"name": "FLANNELD_IPTABLES_RESYNC", "value": "3600"}));
+    let documents: Vec<_> = documents.iter().map(Value::to_string).collect();
+    *manifest = json!(documents.join("\n---\n"));
     Ok(())
 }
 

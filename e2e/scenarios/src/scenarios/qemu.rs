@@ -12,7 +12,7 @@ use environment::{
     kinds,
     kubectl::Kubectl,
     mirror::Mirror,
-    qemu::{TIMEOUT, allow_one_cpu},
+    qemu::{TIMEOUT, allow_one_cpu, slow_down_flannel},
     steps, vm_template, wait,
 };
 use kube::{
@@ -300,6 +300,7 @@ pub fn emulate(
     template: &str,
 ) -> Result<()> {
     allow_one_cpu(objects)?;
+    slow_down_flannel(objects)?;
     // kubeadm demands two for a control plane machine.
     let cpus = if role == Role::Worker { 1 } else { 2 };
     for (name, value) in [
