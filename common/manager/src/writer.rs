@@ -402,8 +402,37 @@ impl Writer {
         object: &K,
         spec: &Value,
     ) -> Result<K, ReconcileError> {
+        self.patch_if_unchanged(object, "the spec", spec_patch(object, spec)?)
+            .await
+    }
+
+    /// Replaces the value of an annotation and returns the result. Fails with a conflict if that
+    /// value changed since it was read. Concurrent changes to anything else are not conflicts.
+    pub async fn replace_annotation<K: WritableResource>(
+        &self,
+        object: &K,
+        name: &str,
+        value: &str,
+    ) -> Result<K, ReconcileError> {
+        let path = PointerBuf::from_tokens(["metadata", "annotations", name]);
+        let patch = serde_json::from_value(json!([
+            {"op": "test", "path": "/metadata/uid", "value": object.uid()},
+            {"op": "test", "path": path, "value": object.annotations().get(name)},
+            {"op": "replace", "path": path, "value": value},
+        ]))?;
+        self.patch_if_unchanged(object, &format!("annotation {name}"), patch)
+            .await
+    }
+
+    /// Sends a JSON patch that tests a `part` of the object. A failed test is a conflict.
+    async fn patch_if_unchanged<K: WritableResource>(
+        &self,
+        object: &K,
+        part: &str,
+        patch: json_patch::Patch,
+    ) -> Result<K, ReconcileError> {
         let key = ObjectKey::of(object);
-        let patch: Patch<K> = Patch::Json(spec_patch(object, spec)?);
+        let patch: Patch<K> = Patch::Json(patch);
         match self
             .api::<K>(&key.namespace)
             .patch(&key.name, &self.changes(), &patch)
@@ -415,7 +444,7 @@ impl Writer {
             }
             Err(kube::Error::Api(status)) if is_failed_test(&status) => {
                 let message = format!(
-                    "the spec of {} {key} was changed by another client",
+                    "{part} of {} {key} was changed by another client",
                     K::kind(&())
                 );
                 Err(ReconcileError::new(ErrorCategory::Conflict, message))
@@ -425,7 +454,7 @@ impl Writer {
     }
 
     /// Merge-patches an object regardless of concurrent changes. Use it only for fields that no
-    /// other controller writes.
+    /// other controller writes. After a timeout, it can still arrive and undo a later write.
     pub async fn merge_unchecked<K: WritableResource>(
         &self,
         key: &ObjectKey,

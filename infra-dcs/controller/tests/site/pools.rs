@@ -154,20 +154,23 @@ async fn entry_of_a_deleted_vm_is_claimed_after_the_release_delay() {
     world.until("claimed", claimed).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn spare_entry_causes_no_reads_between_resyncs() {
-    let world = World::new();
-    let key = DiskKey::new("10.0.0.7", 0);
-    let urn = "urn:volume".to_owned();
-    let name = key.volume_name("pool");
+/// Returns the annotations of a pool whose first entry has a volume.
+fn recorded_volume(used: bool) -> Value {
     let record = DiskRecord {
         cluster: "c".into(),
-        volume: Some(urn.clone()),
+        volume: Some("urn:volume".to_owned()),
+        used,
         ..DiskRecord::default()
     };
+    let records = [(DiskKey::new("10.0.0.7", 0), record)].into();
+    json!({disks::ANNOTATION: disks::to_annotation(&records)})
+}
+
+/// Creates a pool with two free entries, of which the first has a volume.
+fn create_pool_with_volume(world: &World) {
     let volume = v1::Volume {
-        urn,
-        name,
+        urn: "urn:volume".to_owned(),
+        name: DiskKey::new("10.0.0.7", 0).volume_name("pool"),
         independent: true,
         persistent: true,
         ..v1::Volume::default()
@@ -179,11 +182,41 @@ async fn spare_entry_causes_no_reads_between_resyncs() {
             "persistentDisk": [{"slot": 0, "quantityGB": 40, "datastoreName": "ds"}],
         })
     };
-    let annotations = json!({disks::ANNOTATION: disks::to_annotation(&[(key, record)].into())});
     world.create::<DCSIpHostnamePool>(json!({
-        "metadata": {"name": "pool", "annotations": annotations},
+        "metadata": {"name": "pool", "annotations": recorded_volume(false)},
         "spec": {"pool": [entry("10.0.0.7"), entry("10.0.0.8")]},
     }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn result_of_a_call_does_not_replace_newer_records() {
+    let world = World::new();
+    create_pool_with_volume(&world);
+    let newer = json!({"metadata": {"annotations": recorded_volume(true)}});
+    let other = world.clone();
+    {
+        let mut site = world.site.lock();
+        site.volumes[0].can_have_owner = true;
+        site.volumes[0].owner = Some(v1::Owner {
+            resource: "default/pool/10.0.0.7/0".to_owned(),
+            management_cluster: "earlier".to_owned(),
+            ..v1::Owner::default()
+        });
+        site.during_change = Some(Box::new(move || {
+            other.change::<DCSIpHostnamePool>("pool", newer);
+        }));
+    }
+    world.start();
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(world.site.lock().changes, ["MarkVolume"]);
+    let records = disks::from_pool(&world.get("pool").unwrap()).unwrap();
+    assert!(records[&DiskKey::new("10.0.0.7", 0)].used);
+}
+
+#[tokio::test(start_paused = true)]
+async fn spare_entry_causes_no_reads_between_resyncs() {
+    let world = World::new();
+    create_pool_with_volume(&world);
     world.start();
     sleep(Duration::from_secs(60)).await;
     world.site.lock().calls.clear();

@@ -65,6 +65,8 @@ pub struct State {
     pub volumes: Vec<v1::Volume>,
     /// Names of the calls that changed a VM, a volume or a rule.
     pub changes: Vec<&'static str>,
+    /// Runs during the next of these calls.
+    pub during_change: Option<Box<dyn FnOnce() + Send>>,
     /// Members of each exclusion rule, by compute cluster and name.
     pub rules: BTreeMap<(String, String), Vec<String>>,
     /// Endpoints that do not respond.
@@ -194,6 +196,9 @@ impl Service {
         let mut state = self.0.lock();
         state.changes.push(call);
         change(&mut state);
+        if let Some(event) = state.during_change.take() {
+            event();
+        }
         Response::new(v1::Task::default())
     }
 

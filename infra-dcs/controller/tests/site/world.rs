@@ -33,6 +33,7 @@ use super::stub::{State, in_process};
 pub const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 
 /// The management cluster and the site.
+#[derive(Clone)]
 pub struct World {
     pub site: Arc<Mutex<State>>,
     server: Arc<Server>,

@@ -202,18 +202,14 @@ impl DiskReconciler {
                 after_call(recorded, call, &answer, self.clock.now()),
             );
         }
-        if after != before {
-            // Record the results even if the pool has changed: the calls were made, and only this
-            // controller writes these records.
-            let patch = json!({
-                "metadata": {
-                    "uid": pool.uid(),
-                    "annotations": {ANNOTATION: disks::to_annotation(&after)},
-                },
-            });
-            let key = ObjectKey::of(&pool);
+        if after != before
+            && let Some(records) = disks::to_annotation(&after)
+        {
+            // The calls were made, so other changes of the pool must not stop this write. But after
+            // a timeout it can arrive late, and must then leave newer records as they are.
             let record = async |_: &DCSIpHostnamePool| {
-                self.writer.merge_unchecked(&key, &patch).await.map(Some)
+                let written = self.writer.replace_annotation(&pool, ANNOTATION, &records);
+                written.await.map(Some)
             };
             fault::around(
                 "disks-record-outcome",
