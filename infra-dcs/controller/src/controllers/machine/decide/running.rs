@@ -197,7 +197,12 @@ fn remove_medium(
     let rest = recorded.map_or(MediaDeletion::Done, |recorded| {
         media::next_deletion(recorded, facts.now)
     });
-    if recorded.is_none_or(|recorded| recorded.deleted) {
+    // A request that had timed out can attach the medium again, and the site deletes no medium that
+    // is attached.
+    let is_attached_again = rest == MediaDeletion::Delete
+        && !vm.boot_media.is_empty()
+        && recorded.is_some_and(|recorded| recorded.path == vm.boot_media);
+    if recorded.is_none_or(|recorded| recorded.deleted) && !is_attached_again {
         let provisioned = provisioned.with(ConditionUpdate::new_true(
             condition_types::DETACHED,
             MachineReason::Detached,

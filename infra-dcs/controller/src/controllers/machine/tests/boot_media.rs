@@ -80,6 +80,16 @@ fn joined(fixture: Fixture) -> Fixture {
     Step::DeleteMedia,
     Some(0)
 )]
+#[case::attached_again(
+    joined(with(Fixture::running(), true, Some(ago(1)))),
+    Step::DetachMedia,
+    Some(0)
+)]
+#[case::with_the_medium_of_an_administrator(
+    joined(with(Fixture::running().vm(Running, "tools.iso"), true, Some(ago(1)))),
+    Step::DeleteMedia,
+    Some(0)
+)]
 #[case::deleting(
     with(Fixture::running().no_vm(), true, Some(later(70))).deleting(),
     Step::Wait,
