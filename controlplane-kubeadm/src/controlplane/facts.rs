@@ -128,6 +128,8 @@ pub struct MachineFact {
     pub rollout_reasons: Vec<String>,
     /// Whether an update in place would not be enough.
     pub needs_replacement: bool,
+    /// Whether it has the credentials of a rotation that has yet to replace other Machines.
+    pub is_ahead_in_rotation: bool,
 }
 
 /// The hook with which core Cluster API lets an extension update a Machine.

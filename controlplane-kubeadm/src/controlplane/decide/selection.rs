@@ -89,11 +89,19 @@ fn eligible(facts: &Facts) -> Vec<&MachineFact> {
         &broken,
         &|_| true,
     ];
+    // While a rotation is paused or blocked by a Secret, the Machines that it has yet to replace do
+    // not count as outdated. The one that it has just added is no surplus.
+    let is_spared = |machine: &MachineFact| {
+        machine.is_ahead_in_rotation
+            && members::is_new(facts, machine)
+            && !marked(machine)
+            && !outdated(machine)
+    };
     let remaining = || {
         facts
             .machines
             .iter()
-            .filter(|machine| !machine.is_deleting())
+            .filter(|machine| !machine.is_deleting() && !is_spared(machine))
     };
     let members = |group: &&dyn Fn(&MachineFact) -> bool| {
         remaining()

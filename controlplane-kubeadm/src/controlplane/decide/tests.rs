@@ -51,6 +51,7 @@ fn healthy(index: usize, age: i64) -> MachineFact {
         has_served: true,
         rollout_reasons: Vec::new(),
         needs_replacement: false,
+        is_ahead_in_rotation: false,
     };
     for type_ in machine::HEALTH {
         set(&mut machine, type_, true, "Running");

@@ -26,7 +26,9 @@ use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::Object
 use kube::ResourceExt;
 use kubeadm::{api::v1beta2::KubeadmConfig, leaving};
 use manager::{Informer, ObjectKey, ReconcileError};
-use operations::{CredentialRotation, EtcdRestore, concurrency::Operation, restore::Phase};
+use operations::{
+    CredentialRotation, EtcdRestore, concurrency::Operation, restore::Phase, rotation::Step,
+};
 
 use super::{
     decide::upgrade::etcd_target,
@@ -411,6 +413,15 @@ impl ManagementState {
         revisions.len() <= 1 || step.is_some() && self.machines.iter().all(is_known)
     }
 
+    fn is_ahead_in_rotation(&self, machine: &Machine) -> bool {
+        let revision =
+            |machine: &Machine| compare::boot_revision(self.configs.get(&machine.name_any())?);
+        let step = || self.rotation.as_ref()?.status.as_ref()?.step;
+        let mut revisions = self.machines.iter().filter_map(|other| revision(other));
+        step() == Some(Step::ReplaceControlPlane)
+            && revision(machine).is_some_and(|own| revisions.any(|other| other < own))
+    }
+
     /// Core disconnects after five failed probes, which take up to 75 s. It reports a failure after
     /// 50 s at the earliest.
     fn is_core_connected(&self) -> bool {
@@ -555,6 +566,7 @@ impl ManagementState {
                 self.configs.get(&name).map(AsRef::as_ref),
                 self.now,
             ),
+            is_ahead_in_rotation: self.is_ahead_in_rotation(machine),
             rollout_reasons: self.rollout_reasons.get(&name).cloned().unwrap_or_default(),
             name,
         }

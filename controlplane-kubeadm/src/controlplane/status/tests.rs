@@ -42,6 +42,7 @@ fn machine_fact(name: &str, holds: bool) -> MachineFact {
         has_served: holds,
         rollout_reasons: Vec::new(),
         needs_replacement: false,
+        is_ahead_in_rotation: false,
     }
 }
 

@@ -555,6 +555,24 @@ fn releases_a_new_machine_beside_a_single_voter_only_if_it_cannot_join(
 }
 
 #[test]
+fn keeps_the_machine_that_an_interrupted_rotation_has_just_added() {
+    let mut facts = corrected_mistake(3, 1);
+    for machine in &mut facts.machines {
+        machine.rollout_reasons.clear();
+    }
+    facts.machines[3].provider_id.clear();
+    let deletion = Ok(Step::Delete {
+        machine: "m4".to_owned(),
+        rollout: false,
+    });
+    assert_eq!(next(&facts).next, deletion);
+    facts.machines[3].is_ahead_in_rotation = true;
+    assert!(matches!(next(&facts).next, Err(Wait::Preflight(_))));
+    facts.now = now() + 11.minutes();
+    assert_eq!(next(&facts).next, deletion);
+}
+
+#[test]
 fn scales_down_after_a_move_when_the_revisions_of_credentials_are_known() {
     let mut facts = Facts {
         replicas: 3,

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 
 use super::*;
-use crate::world::testing::play;
+use crate::{kinds::SECRET, world::testing::play};
 
 #[test]
 fn a_restore_reports_a_lost_snapshot_although_the_keys_have_changed() {
@@ -34,6 +34,32 @@ fn a_restore_reports_a_lost_snapshot_although_the_keys_have_changed() {
         backed_up::take_snapshot(&world).await?;
         let listed = backed_up::snapshots(&world);
         assert!(listed.iter().all(|snapshot| snapshot.defect.is_none()));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_rotation_that_a_changed_secret_blocks_keeps_the_machine_that_it_has_added() {
+    play(async |world| {
+        let story = begin(&world, 1).await?;
+        story.request(Trust);
+        story.settle().await?;
+        let no_spare_address = json!({"spec": {"size": 1}});
+        world
+            .user
+            .merge(DCS_POOL, troubles::POOLS[0], no_spare_address);
+        story.request(Switch);
+        sleep(Duration::from_secs(120)).await;
+        assert_eq!(story.machines().len(), 2);
+
+        let other = world.user.get(SECRET, "c-etcd").unwrap();
+        world
+            .user
+            .merge(SECRET, "c-proxy", json!({"data": other["data"]}));
+        sleep(Duration::from_secs(240)).await;
+        let reports = story.reports();
+        assert!(reports.contains("CredentialsWrong"), "{reports}");
+        assert_eq!(story.machines().len(), 2);
         Ok(())
     });
 }
