@@ -163,11 +163,9 @@ impl ModelPods {
         let network = &self.network;
         let entry = format!("etcd at {address}: {call}");
         let port = (address, 2380).into();
-        let host = self
-            .workload
-            .host_at(address)
-            .filter(|host| self.workload.running().contains(host));
-        host.ok_or(peer::Error::Closed(port))?;
+        if !self.workload.has_member_at(address) {
+            return Err(peer::Error::Closed(port));
+        }
         let lost = |_| peer::Error::Failed(port, "the connection was lost".to_owned());
         let fault = network.send(&entry, || true).await.map_err(lost)?;
         let result = work();
@@ -194,8 +192,11 @@ impl MachineConnector for ModelPods {
             self.workload
                 .with_etcd(|etcd, _| etcd.members().iter().map(listed).collect())
         };
-        let answer = |members| match members {
+        let answer = move |members| match members {
             Ok(members) => Answer::Members(members),
+            Err(peer::Error::Closed(_)) if self.workload.has_removed_member_at(address) => {
+                Answer::Kubelet
+            }
             Err(peer::Error::Closed(_)) => Answer::Nothing,
             Err(error) => Answer::Unusable(error.to_string()),
         };

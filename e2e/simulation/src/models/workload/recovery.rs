@@ -31,6 +31,32 @@ impl WorkloadCluster {
             .cloned()
     }
 
+    /// Whether a member of etcd runs at an address.
+    pub fn has_member_at(&self, at: IpAddr) -> bool {
+        self.membership(at) == Some(true)
+    }
+
+    /// Whether the host at an address runs, but its etcd has stopped because its member was removed.
+    pub fn has_removed_member_at(&self, at: IpAddr) -> bool {
+        self.membership(at) == Some(false)
+    }
+
+    /// Returns whether the host at an address is a member, or `None` if it has started no etcd.
+    fn membership(&self, at: IpAddr) -> Option<bool> {
+        let state = self.state.lock();
+        let host = state
+            .running()
+            .into_iter()
+            .find(|host| address(host) == at)?;
+        Some(
+            state
+                .etcd
+                .members()
+                .iter()
+                .any(|member| member.host == host),
+        )
+    }
+
     pub fn permit_joins(&self) {
         self.state.lock().refuses_joins = false;
     }
