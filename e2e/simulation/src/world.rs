@@ -76,6 +76,7 @@ pub struct World {
     pub workload: Arc<WorkloadCluster>,
     environment: Environment,
     backend: Arc<dyn Backend>,
+    instances: Mutex<Vec<Arc<Instance>>>,
 }
 
 impl World {
@@ -127,6 +128,7 @@ impl World {
             workload,
             environment,
             backend,
+            instances: Mutex::default(),
         };
         world.start_models();
         world
@@ -200,6 +202,7 @@ impl World {
         for instance in &instances {
             tokio::spawn(Arc::clone(instance).run());
         }
+        self.instances.lock().extend(instances.iter().cloned());
         let injector = FaultInjector {
             faults: Arc::clone(&self.faults),
             instances,
@@ -240,6 +243,13 @@ impl World {
             );
         }
         result.is_ok()
+    }
+
+    /// Replaces each process of the providers by one with empty caches.
+    pub fn restart_providers(&self) {
+        for instance in &*self.instances.lock() {
+            instance.kill();
+        }
     }
 
     /// Pauses the Cluster for this time.

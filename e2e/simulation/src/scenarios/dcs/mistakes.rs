@@ -158,9 +158,10 @@ async fn restore(user: &User<'_>, state: &State) -> Done {
     settle(user).await?;
     let previous = new_name(state, "management");
     // The marks are those of the management cluster that is lost. The objects are paused until they
-    // are restored.
+    // are restored. The provider of the new one has never had the old objects in its caches.
     let mark = async {
         tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        user.world.restart_providers();
         state.site.mark_for(&previous);
     };
     tokio::join!(clusterctl_move::run(user.world, &user.random, false), mark);
