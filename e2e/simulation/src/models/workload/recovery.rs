@@ -36,7 +36,7 @@ impl WorkloadCluster {
         self.membership(at) == Some(true)
     }
 
-    /// Whether the host at an address runs, but its etcd has stopped because its member was removed.
+    /// Whether the host at an address runs, but its etcd has stopped after its removal.
     pub fn has_removed_member_at(&self, at: IpAddr) -> bool {
         self.membership(at) == Some(false)
     }
