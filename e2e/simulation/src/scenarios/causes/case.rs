@@ -38,10 +38,9 @@ impl Problem {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum When {
     Anytime,
-    /// All machines run but the added one, which is new.
+    /// All machines run but the added one, which is new. No call or event is delayed: the provider
+    /// could otherwise create the VM before it can know of the fault.
     OthersRun,
-    /// As `OthersRun`, and no call or event is delayed.
-    NothingIsLate,
     AllRun,
 }
 
@@ -113,15 +112,6 @@ impl Case {
     pub(super) const fn with_disks(self) -> Self {
         Self {
             has_disks: Some(true),
-            ..self
-        }
-    }
-
-    /// For a fault that removes a finalizer. A call that the provider has made with this finalizer
-    /// could otherwise reach the site without it.
-    pub(super) const fn when_nothing_is_late(self) -> Self {
-        Self {
-            when: When::NothingIsLate,
             ..self
         }
     }

@@ -197,7 +197,6 @@ pub(super) const CASES: &[Case] = &[
             Ok(())
         },
     )
-    .when_nothing_is_late()
     .in_status(),
     Case::anytime(
         DCS_MACHINE,

@@ -127,8 +127,8 @@ async fn cause(story: &Story<'_>, case: &Case) -> Result<(), Violation> {
             )
             .await;
         }
-        When::OthersRun | When::AllRun => settle().await?,
-        When::NothingIsLate => {
+        When::AllRun => settle().await?,
+        When::OthersRun => {
             settle().await?;
             let_faults_pass(world).await;
         }
