@@ -18,7 +18,7 @@ use manager::workload::WorkloadClient;
 use super::{
     credentials::Credentials,
     etcd::{EtcdError, Member},
-    workload::WorkloadCluster,
+    workload::{EtcdProcess, WorkloadCluster},
 };
 use crate::{faults::CallFault, journal::Violation, network::Network};
 
@@ -163,7 +163,7 @@ impl ModelPods {
         let network = &self.network;
         let entry = format!("etcd at {address}: {call}");
         let port = (address, 2380).into();
-        if !self.workload.has_member_at(address) {
+        if self.workload.etcd_at(address) != EtcdProcess::Member {
             return Err(peer::Error::Closed(port));
         }
         let lost = |_| peer::Error::Failed(port, "the connection was lost".to_owned());
@@ -194,10 +194,10 @@ impl MachineConnector for ModelPods {
         };
         let answer = move |members| match members {
             Ok(members) => Answer::Members(members),
-            Err(peer::Error::Closed(_)) if self.workload.has_removed_member_at(address) => {
-                Answer::Kubelet
-            }
-            Err(peer::Error::Closed(_)) => Answer::Nothing,
+            Err(peer::Error::Closed(_)) => match self.workload.etcd_at(address) {
+                EtcdProcess::Removed => Answer::Kubelet,
+                EtcdProcess::Member | EtcdProcess::Absent => Answer::Nothing,
+            },
             Err(error) => Answer::Unusable(error.to_string()),
         };
         self.call_peer("read members", address, members)

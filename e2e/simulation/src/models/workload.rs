@@ -33,7 +33,7 @@ mod recovery;
 #[cfg(test)]
 mod tests;
 
-pub use self::recovery::address;
+pub use self::recovery::{EtcdProcess, address};
 
 /// Minimum and maximum duration of one stage of a boot.
 const STAGE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(6));

@@ -15,6 +15,16 @@ pub fn address(host: &str) -> IpAddr {
     [10, second, third, fourth].into()
 }
 
+/// The etcd of a host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum EtcdProcess {
+    Member,
+    /// The host runs, but its etcd has stopped after the removal of its member.
+    Removed,
+    /// The host is off, or has started no etcd.
+    Absent,
+}
+
 impl WorkloadCluster {
     /// Allows that etcd loses its quorum with these hosts.
     pub fn give_up(&self, hosts: &[String]) {
@@ -31,30 +41,19 @@ impl WorkloadCluster {
             .cloned()
     }
 
-    /// Whether a member of etcd runs at an address.
-    pub fn has_member_at(&self, at: IpAddr) -> bool {
-        self.membership(at) == Some(true)
-    }
-
-    /// Whether the host at an address runs, but its etcd has stopped after its removal.
-    pub fn has_removed_member_at(&self, at: IpAddr) -> bool {
-        self.membership(at) == Some(false)
-    }
-
-    /// Returns whether the host at an address is a member, or `None` if it has started no etcd.
-    fn membership(&self, at: IpAddr) -> Option<bool> {
+    /// Returns the state of etcd on the host at an address.
+    pub fn etcd_at(&self, at: IpAddr) -> EtcdProcess {
         let state = self.state.lock();
-        let host = state
-            .running()
-            .into_iter()
-            .find(|host| address(host) == at)?;
-        Some(
-            state
-                .etcd
-                .members()
-                .iter()
-                .any(|member| member.host == host),
-        )
+        let running = state.running();
+        let Some(host) = running.into_iter().find(|host| address(host) == at) else {
+            return EtcdProcess::Absent;
+        };
+        let members = state.etcd.members();
+        if members.iter().any(|member| member.host == host) {
+            EtcdProcess::Member
+        } else {
+            EtcdProcess::Removed
+        }
     }
 
     pub fn permit_joins(&self) {
