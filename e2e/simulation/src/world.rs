@@ -4,7 +4,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -250,6 +250,11 @@ impl World {
         for instance in &*self.instances.lock() {
             instance.kill();
         }
+    }
+
+    /// Returns the flag that is set during [`World::pause`].
+    pub fn pause_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.environment.is_paused)
     }
 
     /// Pauses the Cluster for this time.

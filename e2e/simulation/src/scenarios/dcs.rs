@@ -111,6 +111,7 @@ pub(super) fn start(world: &mut World) -> Arc<Site> {
         world.store("site"),
         Arc::clone(&world.workload),
         world.random.stream("site"),
+        world.pause_flag(),
     );
     world.start_model("life of the site", Arc::clone(&site));
     world.set_backend(Arc::clone(&site) as Arc<dyn Backend>);

@@ -13,7 +13,10 @@ mod volumes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -173,6 +176,8 @@ pub struct Site {
     store: Store,
     workload: Arc<WorkloadCluster>,
     random: SeededRandom,
+    /// Whether the user has paused the Cluster, as for a move.
+    is_paused: Arc<AtomicBool>,
     state: Mutex<State>,
     stopped_until: Mutex<Instant>,
     /// Errors with which all calls of a method are refused.
@@ -184,7 +189,12 @@ type Answer<T> = Result<T, MachineError>;
 
 impl Site {
     /// Creates an empty site. Its VMs become hosts of the workload cluster.
-    pub fn new(store: Store, workload: Arc<WorkloadCluster>, random: SeededRandom) -> Arc<Self> {
+    pub fn new(
+        store: Store,
+        workload: Arc<WorkloadCluster>,
+        random: SeededRandom,
+        is_paused: Arc<AtomicBool>,
+    ) -> Arc<Self> {
         let journal = Arc::clone(store.journal());
         let stopped_until = Mutex::new(Instant::now());
         let state = Mutex::default();
@@ -195,6 +205,7 @@ impl Site {
             store,
             workload,
             random,
+            is_paused,
             state,
             stopped_until,
             refusals,
@@ -222,6 +233,11 @@ impl Site {
         finalizer: &str,
         created: &str,
     ) {
+        // A late call can arrive during a move. The object's copy then has the finalizer, but with
+        // one management cluster, that copy can be created only after the object is deleted.
+        if self.is_paused.load(Ordering::Relaxed) {
+            return;
+        }
         let name = owner
             .and_then(|owner| owner.resource.split('/').nth(1))
             .unwrap_or_default();

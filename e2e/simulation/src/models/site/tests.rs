@@ -13,6 +13,7 @@ fn violated_rule(action: impl FnOnce(&World, &Site)) -> Option<&'static str> {
             world.store("site"),
             Arc::clone(&world.workload),
             world.random.stream("site"),
+            world.pause_flag(),
         );
         for name in ["m", "n"] {
             let spec = json!({"vmTemplateName": "t", "ipHostPoolRef": {"name": "pool"}});
