@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_api::{
     conditions::{self, ConditionUpdate, Status},
-    v1beta2::Machine,
+    v1beta2::{Cluster, Machine},
 };
 use kube::ResourceExt;
 use kubeadm::encryption::{Configuration, Key};
@@ -55,9 +55,18 @@ pub fn register(manager: &mut Manager, context: &Arc<Context>) {
         backoff: Backoff::new(LONGEST_BACKOFF),
         sent: BoundedCache::new(MAX_OBJECTS),
     };
+    let of_cluster = context.restores.clone();
     let restores = context.restores.clone();
     manager
         .controller("etcdrestore", &context.restores, reconciler, WORKERS)
+        .watches(&context.clusters, move |old, new| {
+            if old.is_some_and(is_paused) == new.is_some_and(is_paused) {
+                return Vec::new();
+            }
+            new.or(old)
+                .map(|cluster| keys_of(&of_cluster, &ObjectKey::of(cluster).to_string()))
+                .unwrap_or_default()
+        })
         .watches(&context.machines, move |old, new| {
             let id = |machine: &Machine| (machine.spec.provider_id.clone(), machine.is_deleting());
             if old.map(id) == new.map(id) {
@@ -67,6 +76,10 @@ pub fn register(manager: &mut Manager, context: &Arc<Context>) {
                 .map(|machine| keys_of(&restores, &cluster_of(machine, &machine.spec.cluster_name)))
                 .unwrap_or_default()
         });
+}
+
+fn is_paused(cluster: &Cluster) -> bool {
+    cluster.spec.paused == Some(true)
 }
 
 /// What the add-on has to do.
@@ -185,6 +198,16 @@ impl Reconciler for RestoreReconciler {
             )
             .await?;
             return Ok(Outcome::Requeue(Duration::ZERO));
+        }
+        // The control plane provider reports the pause.
+        let cluster = key.with_name(&restore.spec.cluster_name);
+        if context
+            .clusters
+            .get(&cluster)
+            .as_deref()
+            .is_some_and(is_paused)
+        {
+            return Ok(Outcome::AwaitChange);
         }
         let (update, outcome) = match self.perform(&restore, &task, machine.as_deref()).await {
             Ok(update) if matches!(task, Task::Prepare | Task::Load) => {

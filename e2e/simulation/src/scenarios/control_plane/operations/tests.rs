@@ -1,9 +1,13 @@
 //! Stories that do not depend on a seed.
 
+use cluster_api::labels::PAUSED;
 use kube::ResourceExt;
+use manager::fault::CrashPosition;
+use rstest::rstest;
+use tokio::time::timeout;
 
 use super::*;
-use crate::{kinds::SECRET, world::testing::play};
+use crate::{kinds::SECRET, store::annotation, world::testing::play};
 
 #[test]
 fn a_restore_reports_a_lost_snapshot_although_the_keys_have_changed() {
@@ -39,8 +43,54 @@ fn a_restore_reports_a_lost_snapshot_although_the_keys_have_changed() {
 }
 
 #[test]
-fn a_rotation_that_a_changed_secret_blocks_keeps_the_machine_that_it_has_added() {
+fn a_restore_sends_no_data_while_the_cluster_is_paused() {
     play(async |world| {
+        let story = begin(&world, 1).await?;
+        let crash_at_sending = |attempt| {
+            world
+                .faults
+                .arm("send-data", CrashPosition::Before, attempt)
+        };
+        let has_tried = || world.faults.armed().is_none();
+        crash_at_sending(1);
+        story.request(Restore);
+        let pause = async {
+            while !has_tried() {
+                sleep(Duration::from_millis(100)).await;
+            }
+            crash_at_sending(2);
+            world.pause(Duration::from_secs(300)).await;
+            assert!(!has_tried());
+            story.settle().await
+        };
+        tokio::select! {
+            biased;
+            result = story.operate() => result?,
+            result = timeout(TIMEOUT, pause) => result.unwrap()?,
+        }
+        assert!(has_tried());
+        Ok(())
+    });
+}
+
+fn change_a_secret(world: &World) {
+    let other = world.user.get(SECRET, "c-etcd").unwrap();
+    let data = json!({"data": other["data"]});
+    world.user.merge(SECRET, "c-proxy", data);
+}
+
+fn pause_the_rotation(world: &World) {
+    world.user.merge(ROTATION, "c", annotation(PAUSED, ""));
+}
+
+#[rstest]
+#[case::changed_secret(change_a_secret, "CredentialsWrong")]
+#[case::pause(pause_the_rotation, "is paused")]
+fn an_interrupted_rotation_keeps_the_machine_that_it_has_added(
+    #[case] interrupt: fn(&World),
+    #[case] report: &'static str,
+) {
+    play(async move |world| {
         let story = begin(&world, 1).await?;
         story.request(Trust);
         story.settle().await?;
@@ -52,13 +102,10 @@ fn a_rotation_that_a_changed_secret_blocks_keeps_the_machine_that_it_has_added()
         sleep(Duration::from_secs(120)).await;
         assert_eq!(story.machines().len(), 2);
 
-        let other = world.user.get(SECRET, "c-etcd").unwrap();
-        world
-            .user
-            .merge(SECRET, "c-proxy", json!({"data": other["data"]}));
+        interrupt(&world);
         sleep(Duration::from_secs(240)).await;
         let reports = story.reports();
-        assert!(reports.contains("CredentialsWrong"), "{reports}");
+        assert!(reports.contains(report), "{reports}");
         assert_eq!(story.machines().len(), 2);
         Ok(())
     });
