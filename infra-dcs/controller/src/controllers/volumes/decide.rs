@@ -134,6 +134,7 @@ impl<'a> Facts<'a, '_> {
         };
         (requested > volume.size_gib && requested > present).then(|| {
             self.obstacle(volume)
+                .or_else(|| self.holder(volume).and_then(wait_for_ending))
                 .unwrap_or_else(|| self.within_limits(Call::Grow(volume, requested)))
         })
     }
@@ -239,22 +240,16 @@ impl<'a> Facts<'a, '_> {
         if !volume.bound {
             return None;
         }
-        let Some(holder) = self
-            .nodes
-            .iter()
-            .find(|node| volume.machine_urns.contains(&node.vm))
-        else {
+        let Some(holder) = self.holder(volume) else {
             return Some(Next::Wait(format!(
                 "volume {} is attached to a VM that is no Node; have it detached at the site",
                 volume.name
             )));
         };
-        let name = &holder.name;
-        if holder.is_ending {
-            return Some(Next::Wait(format!(
-                "the volume is free when the VM of Node {name} has stopped"
-            )));
+        if let Some(wait) = wait_for_ending(holder) {
+            return Some(wait);
         }
+        let name = &holder.name;
         let is_wanted = self.objects.attachments.iter().any(|attachment| {
             attachment.spec.node_name == *name
                 && self
@@ -327,12 +322,30 @@ impl<'a> Facts<'a, '_> {
             .find(|node| node.name == name && !node.is_ending)
     }
 
+    /// Returns the Node whose VM has a volume.
+    fn holder(&self, volume: &Volume) -> Option<&'a Node> {
+        self.nodes
+            .iter()
+            .find(|node| volume.machine_urns.contains(&node.vm))
+    }
+
     fn has_attachment(&self, volume: &PersistentVolume) -> bool {
         let attachments = self.objects.attachments.iter();
         attachments
             .filter_map(|attachment| self.objects.volume_of(attachment))
             .any(|other| other.metadata.name == volume.metadata.name)
     }
+}
+
+/// A VM that is being deleted gets no calls for its volumes: the controller of its machine detaches
+/// them.
+fn wait_for_ending<'a>(holder: &Node) -> Option<Next<'a>> {
+    holder.is_ending.then(|| {
+        Next::Wait(format!(
+            "the volume is free when the VM of Node {} has stopped",
+            holder.name
+        ))
+    })
 }
 
 fn release<'a>(subject: Subject<'_>) -> Option<Next<'a>> {

@@ -24,7 +24,7 @@ fn merged<T: DeserializeOwned>(mut object: Value, change: &Value) -> T {
     serde_json::from_value(object).unwrap()
 }
 
-/// It has the volume `own` of 4 GB on the Node `a`, and the free volume `free`.
+/// It has volumes of 4 GB: `own` on the Node `a`, `leaving` on the Node `ending`, and `free`.
 fn inventory() -> Inventory {
     let volume = |serial: &str, vms: &[&str]| {
         let volume = v1::Volume {
@@ -40,28 +40,35 @@ fn inventory() -> Inventory {
     };
     Inventory {
         prefix: "c-".to_owned(),
-        volumes: [volume("own", &["a"]), volume("free", &[])].into(),
+        volumes: [
+            volume("own", &["a"]),
+            volume("leaving", &["ending"]),
+            volume("free", &[]),
+        ]
+        .into(),
     }
 }
 
-/// Describes the decision for the first request.
+/// Describes the decision for the first request that needs one.
 fn decision(objects: &Objects, settings: &Value) -> String {
     let node = |name: &str| Node {
         name: name.to_owned(),
         vm: name.to_owned(),
+        is_ending: name == "ending",
         ..Node::default()
     };
     let inventory = inventory();
     let facts = Facts {
-        settings: &merged(json!({"datastores": ["ds"], "totalGB": 10}), settings),
-        nodes: &["a", "b"].map(node),
+        settings: &merged(json!({"datastores": ["ds"], "totalGB": 14}), settings),
+        nodes: &["a", "b", "ending"].map(node),
         objects,
         inventory: &inventory,
         work: &Work::default(),
         usage: inventory.listed(),
         now: Duration::ZERO,
     };
-    format!("{:?}", facts.decide(objects.subjects().next().unwrap()))
+    let next = objects.subjects().find_map(|subject| facts.decide(subject));
+    format!("{next:?}")
 }
 
 #[rstest]
@@ -76,8 +83,8 @@ fn decision(objects: &Objects, settings: &Value) -> String {
 #[case(json!({"class": {"parameters": {"datastore": "other"}}}), "use datastore ds")]
 #[case(json!({"class": {"parameters": {"provisioning": "fat"}}}), "provisioning must be Thin")]
 #[case(json!({"class": {"volumeBindingMode": "WaitForFirstConsumer"}}), "InProgress")]
-#[case(json!({"settings": {"totalGB": 9}}), "raise volumes.totalGB")]
-#[case(json!({"settings": {"maxVolumes": 2}}), "raise volumes.maxVolumes")]
+#[case(json!({"settings": {"totalGB": 13}}), "raise volumes.totalGB")]
+#[case(json!({"settings": {"maxVolumes": 3}}), "raise volumes.maxVolumes")]
 fn judges_a_new_claim(#[case] change: Value, #[case] expected: &str) {
     let claim = json!({
         "metadata": {"uid": "1&/a", "annotations": {"volume.kubernetes.io/storage-provisioner": DRIVER}},
@@ -128,6 +135,22 @@ fn deletes_data_only_on_request(#[case] volumes: Value, #[case] expected: &str) 
     assert!(found.starts_with(expected), "{found}");
 }
 
+#[rstest]
+#[case("own", "Some(Call(Grow")]
+#[case("free", "Some(Call(Grow")]
+#[case("leaving", "Some(Wait")]
+fn expands_no_volume_of_a_vm_that_is_being_deleted(#[case] handle: &str, #[case] expected: &str) {
+    let bound = json!({"spec": {"csi": {"volumeHandle": handle}}, "status": {"phase": "Bound"}});
+    let mut objects = with_volumes(&json!([bound]));
+    let claim = json!({
+        "spec": {"volumeName": "0", "resources": {"requests": {"storage": "5Gi"}}},
+        "status": {"capacity": {"storage": "4Gi"}},
+    });
+    objects.claims.push(merged(claim, &Value::Null));
+    let found = decision(&objects, &Value::Null);
+    assert!(found.starts_with(expected), "{found}");
+}
+
 #[test]
 fn two_persistent_volumes_do_not_share_a_volume_between_nodes() {
     let own = json!({"spec": {"csi": {"volumeHandle": "own"}}});
@@ -159,7 +182,7 @@ fn tasks_that_hang_hold_up_only_their_own_volumes() {
     let later = Duration::from_secs(60);
     assert!(!work.can_start("other", None, later / 2));
     assert!(work.can_start("other", None, later) && !work.can_start("0", None, later));
-    assert_eq!(inventory().usage(&work, &Objects::default()).total_gb, 16);
+    assert_eq!(inventory().usage(&work, &Objects::default()).total_gb, 20);
 }
 
 #[test]
