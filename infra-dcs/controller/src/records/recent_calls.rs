@@ -33,14 +33,27 @@ pub struct RecentCalls {
 #[derive(Default)]
 struct History {
     times: Vec<Timestamp>,
+    /// Each call that is under way holds a clone.
+    running: Arc<()>,
     /// Repetitions by the description of their call.
     calls: HashMap<String, Repetitions>,
 }
 
+/// A call that is under way. Until it is dropped, no other controller gets its place in the window.
+#[must_use]
+pub struct RunningCall {
+    _place: Arc<()>,
+}
+
 impl History {
+    fn running_calls(&self) -> usize {
+        Arc::strong_count(&self.running) - 1
+    }
+
     /// Returns the time until the window has room for another call.
     fn limit(&self, now: Timestamp) -> Option<SignedDuration> {
-        let oldest = self.times.iter().rev().nth(MAX_CALLS - 1)?;
+        let allowed = MAX_CALLS.saturating_sub(self.running_calls() + 1);
+        let oldest = self.times.iter().rev().nth(allowed)?;
         Some(WINDOW - now.duration_since(*oldest).abs()).filter(SignedDuration::is_positive)
     }
 }
@@ -83,6 +96,15 @@ impl RecentCalls {
         Some(limit.unsigned_abs())
     }
 
+    /// Counts a call that may be made now. Keep the result until the call is inserted or given up.
+    pub fn begin(&self, object: &ObjectKey, now: Timestamp) -> RunningCall {
+        let mut by_object = self.by_object.lock();
+        let history = history_of(&mut by_object, object, now);
+        RunningCall {
+            _place: Arc::clone(&history.running),
+        }
+    }
+
     /// Remembers a call that has just ended, and the condition that reports its refusal.
     pub fn insert(
         &self,
@@ -92,14 +114,12 @@ impl RecentCalls {
         now: Timestamp,
     ) {
         let mut by_object = self.by_object.lock();
-        let is_recent = |time: &Timestamp| now.duration_since(*time).abs() < MEMORY;
-        if !by_object.contains_key(object) {
-            by_object.retain(|_, history| history.times.last().is_some_and(is_recent));
-        }
-        let history = by_object.entry(object.clone()).or_default();
-        history.times.retain(is_recent);
+        let history = history_of(&mut by_object, object, now);
+        history.times.retain(|time| is_recent(*time, now));
         history.times.push(now);
-        history.calls.retain(|_, earlier| is_recent(&earlier.last));
+        history
+            .calls
+            .retain(|_, earlier| is_recent(earlier.last, now));
         let delay = history
             .calls
             .get(call)
@@ -113,6 +133,25 @@ impl RecentCalls {
             },
         );
     }
+}
+
+fn is_recent(time: Timestamp, now: Timestamp) -> bool {
+    now.duration_since(time).abs() < MEMORY
+}
+
+/// Returns the history of an object. Before one is added, those without recent calls are removed.
+fn history_of<'a>(
+    by_object: &'a mut HashMap<ObjectKey, History>,
+    object: &ObjectKey,
+    now: Timestamp,
+) -> &'a mut History {
+    if !by_object.contains_key(object) {
+        by_object.retain(|_, history| {
+            let last = history.times.last();
+            history.running_calls() > 0 || last.is_some_and(|time| is_recent(*time, now))
+        });
+    }
+    by_object.entry(object.clone()).or_default()
 }
 
 #[cfg(test)]
@@ -149,6 +188,21 @@ mod tests {
             made_at(34, |second| format!("call {second}")),
             [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 32, 33]
         );
+    }
+
+    #[test]
+    fn gives_the_last_place_in_the_window_to_one_caller() {
+        let calls = RecentCalls::default();
+        let now = Timestamp::UNIX_EPOCH;
+        let machine = ObjectKey::new("ns", "m");
+        for _ in 1..MAX_CALLS {
+            calls.insert(&machine, "attach", None, now);
+        }
+        let running = calls.begin(&machine, now);
+        assert_eq!(calls.limit(&machine, now), Some(WINDOW.unsigned_abs()));
+        assert!(calls.delay(&machine, "stop", now).is_some());
+        drop(running);
+        assert_eq!(calls.limit(&machine, now), None);
     }
 
     #[test]

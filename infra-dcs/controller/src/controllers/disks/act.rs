@@ -16,6 +16,7 @@ use crate::{
     api::{DCSIpHostnamePool, POOL_FINALIZER, sequence::bus_of},
     records::{
         disks::{self, ANNOTATION, DiskRecords},
+        recent_calls::RunningCall,
         requests::{self, RECREATE_VOLUMES, SERVED},
     },
     site::{
@@ -99,6 +100,17 @@ impl DiskReconciler {
             requeue_after: Some(delayed.delay),
             ..plan
         }
+    }
+
+    /// Counts the call of a plan among the recent ones.
+    pub(super) fn begin_call(
+        &self,
+        pool: &DCSIpHostnamePool,
+        disk: &Disk,
+        plan: &Plan,
+    ) -> Option<RunningCall> {
+        let CallId { object, .. } = describe_call(pool, disk, plan.call.as_ref()?);
+        Some(self.caches.recent_calls.begin(&object, self.clock.now()))
     }
 
     /// Writes the records of the planned calls before they are made. The write fails if the pool

@@ -106,16 +106,19 @@ impl DiskReconciler {
         let mut readings = Readings::default();
         let mut busy = BTreeSet::new();
         let mut planned = Vec::new();
+        let mut running = Vec::new();
         for disk in disks {
             let plan = self
                 .plan(pool, &records, &disk, &busy, &mut readings)
                 .await?;
             let plan = self.delay_call(pool, &disk, &records, plan);
+            running.extend(self.begin_call(pool, &disk, &plan));
             busy.extend(vm_of_call(&plan));
             planned.push(Planned { disk, plan });
         }
         let written = self.record_calls(pool, &records, &planned).await?;
         let done = self.make_calls(pool, &planned, &readings, written).await?;
+        drop(running);
         Ok(PoolDisksStatus::of(
             pool,
             planned.iter().map(|planned| (&planned.disk, &planned.plan)),

@@ -138,6 +138,9 @@ impl MachineReconciler {
                 retry_after: Some(delayed.delay),
             });
         }
+        let _running = call
+            .is_some()
+            .then(|| calls.begin(&context.key, self.clock.now()));
         let result = self.carry_out(context, step).await;
         if let Some(call) = call {
             let refusal = match &result {

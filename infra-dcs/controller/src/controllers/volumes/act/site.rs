@@ -55,6 +55,8 @@ impl Actor<'_> {
             let cause = "its VM has had many changes, and gets the next within half a minute";
             return Err(Failure::new(cause).into());
         }
+        let begin = |machine| self.recent_calls.begin(machine, self.clock.now());
+        let _running = machine.as_ref().map(begin);
         self.confirm(subject).await?;
         let answer = self.prepare_and_send(work, call).await?;
         if let Some(machine) = &machine {
