@@ -49,7 +49,7 @@ fn a_restore_sends_no_data_while_the_cluster_is_paused() {
         let crash_at_sending = |attempt| {
             world
                 .faults
-                .arm("send-data", CrashPosition::Before, attempt)
+                .arm("send-data", CrashPosition::Before, attempt);
         };
         let has_tried = || world.faults.armed().is_none();
         crash_at_sending(1);
