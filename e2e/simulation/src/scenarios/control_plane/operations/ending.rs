@@ -44,7 +44,7 @@ impl Story<'_> {
         ensure(
             is_listed,
             "every snapshot",
-            "the first snapshot is not listed as whole",
+            &format!("{} is not listed as whole: {listed:?}", self.first_snapshot),
         )?;
         if self.random.one_in(3) {
             write_data(self.world, "last");
