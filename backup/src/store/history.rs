@@ -1,8 +1,9 @@
 //! Finds the directories of one cluster, which has one for each cluster CA that it has had.
 //!
 //! Only encrypted files link them. The last objects of a directory are from the rotation that left
-//! it, and so have the next CA. A cluster that is created again with the same name shares no CA and
-//! no UID with the earlier one.
+//! it, and so have the next CA. If the add-on did not run then, the first files of the next
+//! directory are the link: they have the earlier CA, and the UID from before any later move. A
+//! cluster that is created again with the same name shares no CA and no UID with the earlier one.
 
 use std::collections::BTreeSet;
 
@@ -81,16 +82,27 @@ impl Store {
         }
     }
 
-    /// Returns the name of the directory, and the marks in the newest file that opens.
+    /// Returns the name of the directory, and the marks in its oldest and its newest file.
     async fn marks(&self) -> Result<BTreeSet<String>> {
-        let own = BTreeSet::from([self.origin.authority.clone()]);
-        for file in self.objects_files().await?.into_iter().rev() {
+        let mut files = self.objects_files().await?.into_iter();
+        let mut marks = BTreeSet::from([self.origin.authority.clone()]);
+        marks.extend(self.first_marks(files.by_ref().rev()).await?);
+        marks.extend(self.first_marks(files).await?);
+        Ok(marks)
+    }
+
+    /// Returns the marks in the first of these files that opens.
+    async fn first_marks(
+        &self,
+        files: impl Iterator<Item = ObjectsFile>,
+    ) -> Result<BTreeSet<String>> {
+        for file in files {
             match self.read_file(file).await {
                 Err(problem) if problem.reason == Reason::SnapshotUnusable => {}
-                contents => return Ok(&marks(&contents?) | &own),
+                contents => return Ok(marks(&contents?)),
             }
         }
-        Ok(own)
+        Ok(BTreeSet::new())
     }
 
     /// Returns this directory, followed by the others of its cluster.
@@ -154,56 +166,65 @@ mod tests {
     use super::*;
     use crate::store::{Backend, Key, key};
 
-    #[tokio::test]
-    async fn finds_the_directories_of_earlier_authorities_but_not_of_earlier_clusters() {
+    /// Writes files into the directories of four CAs, and returns the CAs in the history of the
+    /// last one. A file has the CA of its directory, the generated CA, and the UID of the Cluster.
+    async fn history(files: &[(usize, usize, &str)]) -> Vec<usize> {
         let folder = tempfile::tempdir().unwrap();
         let root = Backend::folder(folder.path(), ".").unwrap();
         let key = Key::parse(key::tests::line().as_bytes()).unwrap();
-        let time = Timestamp::UNIX_EPOCH;
         let generate = |()| {
-            pki::generate_ca("ca", pki::EncryptionAlgorithm::EcdsaP256, 1, time)
-                .unwrap()
-                .certificate
+            pki::generate_ca(
+                "ca",
+                pki::EncryptionAlgorithm::EcdsaP256,
+                1,
+                Timestamp::UNIX_EPOCH,
+            )
+            .unwrap()
+            .certificate
         };
-        let [deleted, first, second, third] = [(); 4].map(generate);
-        let store = |authority: &str| {
+        let authorities = [(); 4].map(generate);
+        let stores = authorities.each_ref().map(|authority| {
             Store::new(
                 &root,
                 key.clone(),
                 Origin::new("n", "c", authority).unwrap(),
             )
-        };
-        // The cluster is moved between its rotations.
-        for (own, next, uid) in [
-            (&deleted, &deleted, "a"),
-            (&first, &second, "b"),
-            (&second, &third, "c"),
-        ] {
-            let data = json!({"ClusterCA.generated.crt": ByteString(next.clone().into())});
+        });
+        for (second, &(own, next, uid)) in (0..).zip(files) {
+            let generated = ByteString(authorities[next].clone().into());
+            let data = json!({"ClusterCA.generated.crt": generated});
             let objects = vec![
                 json!({"kind": "Secret", "metadata": {"name": "c-rotation"}, "data": data}),
                 json!({"kind": "Cluster", "metadata": {"uid": uid}}),
             ];
-            store(own)
-                .write_objects(&Contents {
-                    origin: store(own).origin,
-                    time,
-                    database: None,
-                    objects,
-                })
-                .await
-                .unwrap();
+            let contents = Contents {
+                origin: stores[own].origin.clone(),
+                time: Timestamp::from_second(second).unwrap(),
+                database: None,
+                objects,
+            };
+            stores[own].write_objects(&contents).await.unwrap();
         }
-        let found: Vec<_> = store(&third)
-            .history()
-            .await
-            .unwrap()
-            .into_iter()
-            .map(|store| store.origin)
-            .collect();
-        assert_eq!(
-            found,
-            [third, second, first].map(|authority| store(&authority).origin)
-        );
+        let index = |found: Store| stores.iter().position(|store| store.origin == found.origin);
+        let found = stores[3].history().await.unwrap();
+        found.into_iter().filter_map(index).collect()
+    }
+
+    #[tokio::test]
+    async fn finds_the_directories_of_earlier_authorities_but_not_of_earlier_clusters() {
+        // The cluster is moved between its rotations.
+        let files = [(0, 0, "deleted"), (1, 2, "own"), (2, 3, "moved")];
+        assert_eq!(history(&files).await, [3, 2, 1]);
+    }
+
+    #[tokio::test]
+    async fn finds_a_directory_without_a_file_of_its_rotation_after_a_move() {
+        let files = [
+            (0, 0, "deleted"),
+            (2, 2, "own"),
+            (3, 3, "own"),
+            (3, 3, "moved"),
+        ];
+        assert_eq!(history(&files).await, [3, 2]);
     }
 }
