@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use backup::interface::Etcd;
 use operations::{concurrency::Operation, restore::Phase};
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::{BackedUp, Story};
@@ -33,6 +34,8 @@ pub struct Ledger {
     /// The states of the CA that new Machines could get, in their order.
     stages: Vec<String>,
     machines: BTreeSet<String>,
+    /// Those of them that have waited for a free address, and never got a VM.
+    without_address: BTreeSet<String>,
     /// The control plane Machines that served at the last check, and whether a successor would have
     /// lacked a Secret.
     serving: (Vec<String>, bool),
@@ -53,6 +56,17 @@ impl Ledger {
         self.replacements +=
             usize::from([Upgrade, Rollout, Remediation, Repair].contains(&operation));
         self.replacements
+    }
+
+    fn record_machine(&mut self, machine: &Value) {
+        let name = text(machine, "/metadata/name");
+        self.machines.insert(name.to_owned());
+        let mut conditions = items(machine, "/status/conditions");
+        if !text(machine, "/spec/providerID").is_empty() {
+            self.without_address.remove(name);
+        } else if conditions.any(|condition| condition["reason"] == "IPPoolExhausted") {
+            self.without_address.insert(name.to_owned());
+        }
     }
 }
 
@@ -151,12 +165,12 @@ impl Story<'_> {
             .list(MACHINE)
             .into_iter()
             .partition(|machine| is_worker(machine));
-        ledger.machines.extend(
-            own.iter()
-                .map(|machine| text(machine, "/metadata/name").to_owned()),
-        );
+        for machine in &own {
+            ledger.record_machine(machine);
+        }
         let permitted = (ledger.stages.len() + ledger.replacements) as u64 * self.replicas;
-        if ledger.machines.len() as u64 > permitted {
+        let created = ledger.machines.len() as u64;
+        if created > permitted && created > permitted + self.timed_out(&ledger.without_address) {
             return Err(format!(
                 "the control plane has had more than {permitted} Machines"
             ));
@@ -180,6 +194,19 @@ impl Story<'_> {
             .journal
             .count("the exemption for a doubled rollout");
         Ok(())
+    }
+
+    /// Counts those of the Machines that the health check has given up. It thereby asks for their
+    /// replacement, and may do so before the operator has added an address.
+    fn timed_out(&self, machines: &BTreeSet<String>) -> u64 {
+        let entries = self.world.journal.entries();
+        let is_given_up = |name: &&String| {
+            let verdict = format!("patch status of machines/{name}");
+            entries
+                .iter()
+                .any(|entry| &*entry.actor == "health checks" && entry.action == verdict)
+        };
+        machines.iter().filter(is_given_up).count() as u64
     }
 
     /// Counts the requests for a rollout that left no trace: a fault kept the provider from

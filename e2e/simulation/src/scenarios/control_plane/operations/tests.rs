@@ -73,6 +73,41 @@ fn a_restore_sends_no_data_while_the_cluster_is_paused() {
     });
 }
 
+fn leave_no_spare_address(world: &World) {
+    let size = json!({"spec": {"size": 1}});
+    world.user.merge(DCS_POOL, troubles::POOLS[0], size);
+}
+
+#[test]
+fn a_rotation_asks_for_an_address_also_after_the_health_check_has_replaced_its_machine() {
+    play(async |world| {
+        let story = begin(&world, 1).await?;
+        let requests = async {
+            story.request(Trust);
+            story.settle().await?;
+            let serving = world.workload.running();
+            leave_no_spare_address(&world);
+            story.request(Switch);
+            let mut reports = Vec::new();
+            for seconds in [300, 600] {
+                sleep(Duration::from_secs(seconds)).await;
+                let ready = story.rotation().unwrap().ready().unwrap().clone();
+                assert_eq!(ready.reason, "Blocked");
+                assert!(ready.message.contains("add entries"), "{}", ready.message);
+                reports.push(ready.message);
+            }
+            assert_ne!(reports[0], reports[1], "the same Machine waits");
+            assert_eq!(world.workload.running(), serving);
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            result = story.keep_promises() => result,
+            result = requests => result,
+        }
+    });
+}
+
 fn change_a_secret(world: &World) {
     let other = world.user.get(SECRET, "c-etcd").unwrap();
     let data = json!({"data": other["data"]});
@@ -94,10 +129,7 @@ fn an_interrupted_rotation_keeps_the_machine_that_it_has_added(
         let story = begin(&world, 1).await?;
         story.request(Trust);
         story.settle().await?;
-        let no_spare_address = json!({"spec": {"size": 1}});
-        world
-            .user
-            .merge(DCS_POOL, troubles::POOLS[0], no_spare_address);
+        leave_no_spare_address(&world);
         story.request(Switch);
         sleep(Duration::from_secs(120)).await;
         assert_eq!(story.machines().len(), 2);
