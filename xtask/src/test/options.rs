@@ -27,7 +27,7 @@ pub struct Options {
     pub soak: bool,
     /// Run everything that a release needs, with --soak, and end with a table of all scenarios.
     /// Results are kept for each state of the code, so an interrupted run continues. With --filter,
-    /// the matching scenarios run again
+    /// the matching rows of that table run again
     #[arg(long, conflicts_with_all = ["quick", "except_quick", "record"])]
     pub all: bool,
     /// With --all, do not repeat what has passed with older code. The table names that commit
@@ -84,6 +84,12 @@ impl Options {
             .is_none_or(|filter| name.contains(filter))
     }
 
+    /// Returns the filter for tests that are not scenarios. With `--all`, the filter names rows of
+    /// the table, and one row stands for all these tests of a tier.
+    pub fn test_filter(&self) -> Option<&str> {
+        self.filter.as_deref().filter(|_| !self.all)
+    }
+
     /// Returns the arguments that pass the filter on.
     pub fn filter_arguments(&self) -> impl Iterator<Item = &str> {
         self.filter.iter().flat_map(|filter| ["--filter", filter])
@@ -115,4 +121,22 @@ pub enum Tier {
     E2e,
     /// All components with sandbox guests. Requires root
     Node,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    fn parse(arguments: &[&str]) -> Options {
+        let command = Options::augment_args(Command::new("test").no_binary_name(true));
+        Options::from_arg_matches(&command.get_matches_from(arguments)).unwrap()
+    }
+
+    #[test]
+    fn a_row_of_the_table_never_runs_in_part() {
+        assert_eq!(parse(&["--filter=checks"]).test_filter(), Some("checks"));
+        assert_eq!(parse(&["--all", "--filter=checks"]).test_filter(), None);
+    }
 }

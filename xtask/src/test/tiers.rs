@@ -88,9 +88,9 @@ impl Tiers<'_> {
     }
 
     /// Runs the tests of a tier that are not scenarios. The journal has only one result for them,
-    /// so they do not run in part there.
+    /// so a filter selects all of them there, or none.
     fn other_tests(&self, tier: Tier, run: impl FnOnce() -> Result<Tally>) -> Result<Tally> {
-        if self.journal.is_some() && self.options.filter.is_some() {
+        if self.journal.is_some() && !self.options.matches(OTHER_TESTS) {
             return Ok(Tally::default());
         }
         self.with_journal(tier, OTHER_TESTS, run)
@@ -202,7 +202,7 @@ impl Tiers<'_> {
         in_threads(0..UNIT_LANES, |_| {
             let mut tally = Tally::default();
             while let Some(mut program) = next() {
-                let tests = program.command.args(&self.options.filter);
+                let tests = program.command.args(self.options.test_filter());
                 let prefix = format!("{}  ", program.name);
                 tally += watch(tests, &prefix, cargo_tally, self.progress)?;
             }
@@ -228,9 +228,10 @@ impl Tiers<'_> {
             .programs
             .executable(Integration("conformance"), self.progress)?;
         let mut e2e = self.prepared()?.e2e();
-        e2e.envs(GO_SETTINGS)
-            .arg("api")
-            .args(self.options.filter_arguments());
+        e2e.envs(GO_SETTINGS).arg("api");
+        if let Some(filter) = self.options.test_filter() {
+            e2e.args(["--filter", filter]);
+        }
         e2e.arg("--model-tests").arg(model_tests);
         let mut tally = watch(&mut e2e, "", e2e_tally, self.progress)?;
         tally += self.boot_data()?;
@@ -392,7 +393,7 @@ impl Tiers<'_> {
     /// more than the program.
     fn ignored(&self, target: TestTarget) -> Result<Command> {
         let mut tests = Command::new(self.programs.executable(target, self.progress)?);
-        tests.arg("--ignored").args(&self.options.filter);
+        tests.arg("--ignored").args(self.options.test_filter());
         Ok(tests)
     }
 
