@@ -7,7 +7,7 @@ use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps, wait};
 use xtask::progress::Progress;
 
 use super::{
-    nodes,
+    arp, nodes,
     outages::{in_portal, is_done, why},
     user::User,
 };
@@ -15,13 +15,17 @@ use crate::invariants;
 
 /// keepalived on another machine waits four seconds for the one that has the address.
 const FAILOVER: Duration = Duration::from_secs(30);
+/// Two machines with the address hear each other within a second. A client would take longer to
+/// correct its ARP table by itself.
+const AGREEMENT: Duration = Duration::from_secs(5);
 /// Timeout for the boot of all machines, and for their pods.
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The pod of the DCS provider 0.3 and earlier, which keeps its PID files.
 const RELEASED_POD: &str = include_str!("../../manifests/released/keepalived.yaml");
 
-/// The address leaves a machine that loses power. With the pod of earlier releases, that machine
-/// returns without keepalived, which is reported. After a power cut, the runbook repairs all.
+/// Clients find the address after two machines have had it at once. It leaves a machine that loses
+/// power. With the pod of earlier releases, that machine returns without keepalived, which is
+/// reported. After a power cut, the runbook repairs all.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
     let mut user = User::new(environment, shape, progress)?;
@@ -30,6 +34,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         "{ kubectl basalt doctor || true; } | grep '^OK *power-cut'",
     )
     .await?;
+    survives_two_holders(environment, shape, progress).await?;
     install_released_pod(environment, shape).await?;
 
     let stage = progress.stage("powering off the machine with the virtual address");
@@ -73,6 +78,55 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     survives_power_cut(environment, shape, progress).await?;
     invariants::hold(environment, shape).await?;
     steps::delete(environment, shape, progress).await
+}
+
+/// Each machine in turn takes the address while another one has it. The higher IP address keeps it,
+/// so the machines that follow the highest have to yield.
+async fn survives_two_holders(
+    environment: &Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    let stage = progress.stage("two machines with the address");
+    let address = shape.endpoint().to_string();
+    // VRRP is protocol 112. keepalived repeats its gratuitous ARP after five seconds. The rules go
+    // when this machine has just sent an advertisement, so that the other one sends the next.
+    let take_address = format!(
+        "set -e
+         nft 'add table ip deaf
+              add chain ip deaf in {{ type filter hook input priority 0; }}
+              add chain ip deaf out {{ type filter hook output priority 0; }}
+              add rule ip deaf in ip protocol 112 drop
+              add rule ip deaf out ip protocol 112 drop'
+         timeout 30 sh -c 'until ip address show to {address} | grep .; do sleep 0.05; done'
+         sleep 6.1
+         nft delete table ip deaf"
+    );
+    let mut names = nodes::names(environment, shape).await?;
+    names.sort();
+    let mut yielded = 0;
+    for node in names.iter().rev() {
+        if *node == served(environment, shape, FAILOVER).await? {
+            continue;
+        }
+        steps::run_on(environment, shape, node, &take_address).await?;
+        let holder = wait::until_ok(AGREEMENT, async || {
+            let holder = only_holder(environment, shape).await?;
+            let macs = steps::run_on(environment, shape, &holder, "ip link").await?;
+            let table = arp::table();
+            let known = arp::holder(&table, &address);
+            ensure!(
+                known.is_some_and(|mac| macs.contains(mac)),
+                "{holder} has the address, but clients send to {known:?}"
+            );
+            Ok(holder)
+        })
+        .await?;
+        yielded += usize::from(holder != *node);
+    }
+    ensure!(yielded > 0, "no machine has had to yield the address");
+    stage.done("");
+    Ok(())
 }
 
 async fn install_released_pod(environment: &Environment, shape: &Shape) -> Result<()> {
@@ -120,11 +174,15 @@ pub async fn served(environment: &Environment, shape: &Shape, timeout: Duration)
         kubectl
             .run(&["get", "--raw=/readyz", "--request-timeout=3s"], None)
             .await?;
-        let mut holders = holders(environment, shape).await?;
-        ensure!(holders.len() == 1, "{holders:?} have the address");
-        Ok(holders.remove(0))
+        only_holder(environment, shape).await
     })
     .await
+}
+
+async fn only_holder(environment: &Environment, shape: &Shape) -> Result<String> {
+    let mut holders = holders(environment, shape).await?;
+    ensure!(holders.len() == 1, "{holders:?} have the address");
+    Ok(holders.remove(0))
 }
 
 async fn holders(environment: &Environment, shape: &Shape) -> Result<Vec<String>> {

@@ -22,6 +22,8 @@ use serde_json::json;
 use tokio::task::{JoinHandle, JoinSet};
 use xtask::progress::Progress;
 
+use crate::scenarios::arp;
+
 /// A leader of etcd drops the writes that reach it while it hands over, which it gives up after a
 /// second.
 const HANDOVER: Duration = Duration::from_secs(2);
@@ -80,33 +82,14 @@ async fn write(config: Config, number: usize) -> Result<()> {
     Ok(())
 }
 
-/// Returns the MAC address that serves an IP address, from the text of the kernel's ARP table.
-fn holder<'a>(table: &'a str, address: &str) -> Option<&'a str> {
-    const RESOLVED: &str = "0x2";
-    table.lines().find_map(|line| {
-        let columns: Vec<_> = line.split_whitespace().collect();
-        match columns[..] {
-            [ip, _, RESOLVED, mac, ..] if ip == address => Some(mac),
-            _ => None,
-        }
-    })
-}
-
-/// Whether two ARP tables name different holders. An entry that has expired shows no move.
-fn has_moved(address: &str, before: &str, after: &str) -> bool {
-    let holders = holder(before, address).zip(holder(after, address));
-    holders.is_some_and(|(old, new)| old != new)
-}
-
 /// Writes once, and describes the failure, if any.
 async fn attempt(config: Config, number: usize) -> Option<Failure> {
-    let arp_table = || fs::read_to_string("/proc/net/arp").unwrap_or_default();
     let address = config.cluster_url.host().unwrap_or_default().to_owned();
     let began = Timestamp::now();
-    let before = arp_table();
+    let before = arp::table();
     let mut request = pin!(write(config, number));
     let early = tokio::time::timeout(IN_PROGRESS, &mut request).await;
-    let met_move = has_moved(&address, &before, &arp_table());
+    let met_move = arp::has_moved(&address, &before, &arp::table());
     let written = match early {
         Ok(written) => written,
         Err(_) => request.await,
@@ -214,27 +197,5 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         self.task.abort();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_another_known_holder_of_exactly_this_address_is_a_move() {
-        let table = |flags: &str, mac: &str| {
-            format!(
-                "IP address  HW type  Flags    HW address         Mask  Device\n\
-                 192.0.2.10  0x1      0x2      02:00:00:00:00:0a  *     bridge\n\
-                 192.0.2.1   0x1      {flags}  {mac}              *     bridge\n"
-            )
-        };
-        let before = table("0x2", "02:00:00:00:00:01");
-        let moved = |after: &str| has_moved("192.0.2.1", &before, after);
-        assert!(moved(&table("0x2", "02:00:00:00:00:02")));
-        assert!(!moved(&before));
-        assert!(!moved(&table("0x0", "00:00:00:00:00:00")));
-        assert!(!moved(""));
     }
 }
