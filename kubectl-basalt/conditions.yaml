@@ -1016,7 +1016,9 @@ KubeadmControlPlane:
           waits: user
           cause: etcd must be upgraded before Kubernetes.
           cure: Upgrade etcd as the message describes.
-          withClass: Correct `controlPlaneArguments.etcd` as the message describes.
+          withClass: >-
+            Follow the message in the file of the cluster, which has the tag in `versions[].etcd` and the arguments in
+            `controlPlaneArguments.etcd`.
     WaitingForRolloutDecision: *rollout-decision
     RolloutBlocked: *rollout-blocked
     InternalError: *log

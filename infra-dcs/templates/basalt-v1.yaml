@@ -163,6 +163,13 @@ spec:
               type: string
               pattern: '^v?\d+\.\d+\.\d+[-._\w]*$'
               description: Tag of the image of CoreDNS. Without it, CoreDNS keeps its version. A change replaces no machine.
+            etcd:
+              type: string
+              maxLength: 128
+              pattern: '^v?3\.\d+\.\d+(-[-.\w]+)?$'
+              description: >-
+                Tag of the image of etcd, such as 3.6.16-0. Without it, kubeadm of this version chooses the tag. A change
+                replaces the control plane machines.
   - name: placement
     required: true
     schema:
@@ -1050,10 +1057,17 @@ spec:
               extraArgs: {{ template "arguments" list $server $controllers $user.controllerManager }}
             scheduler:
               extraArgs: {{ template "arguments" list $server $user.scheduler }}
-            {{- with $user.etcd }}
+            {{- $etcdTag := "" }}
+            {{- range .versions }}{{ if eq .kubernetes $.builtin.controlPlane.version }}{{ $etcdTag = .etcd }}{{ end }}{{ end }}
+            {{- if or $etcdTag $user.etcd }}
             etcd:
               local:
+                {{- with $etcdTag }}
+                imageTag: {{ toJson . }}
+                {{- end }}
+                {{- with $user.etcd }}
                 extraArgs: {{ template "arguments" list . }}
+                {{- end }}
             {{- end }}
             {{- range .versions }}{{ if and .coreDNS (eq .kubernetes $.builtin.controlPlane.version) }}
             dns: {imageTag: {{ toJson .coreDNS }} }
@@ -1731,6 +1745,81 @@ data:
           - name: kube-network-policies
             image: registry.k8s.io/networking/kube-network-policies:v0.8.0
             command: [/bin/netpol, --hostname-override=$(NODE_NAME), "--metrics-bind-address=127.0.0.1:9080"]
+            env:
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            resources:
+              requests: {cpu: 20m, memory: 64Mi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              readOnlyRootFilesystem: true
+              capabilities: {drop: [ALL], add: [NET_ADMIN]}
+---
+apiVersion: addons.cluster.x-k8s.io/v1beta2
+kind: ClusterResourceSet
+metadata:
+  name: network-policies-v1.1.1
+  labels:
+    infrastructure.cluster.x-k8s.io/add-on: network-policies
+spec:
+  strategy: Reconcile
+  clusterSelector:
+    matchLabels:
+      infrastructure.cluster.x-k8s.io/network-policies: "true"
+      infrastructure.cluster.x-k8s.io/network-policies-version: v1.1.1
+  resources:
+  - {kind: ConfigMap, name: network-policies-v1.1.1}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: network-policies-v1.1.1
+  labels:
+    clusterctl.cluster.x-k8s.io/move: "" # It has no owner while no cluster selects the add-on.
+data:
+  network-policies.yaml: |
+    # Runs kube-network-policies, by the Kubernetes authors (Apache-2.0).
+    apiVersion: v1
+    kind: ServiceAccount
+    metadata: {name: kube-network-policies, namespace: kube-system}
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRole
+    metadata: {name: "basalt:kube-network-policies"}
+    rules:
+    - {apiGroups: [""], resources: [namespaces, pods], verbs: [list, watch]}
+    - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch]}
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRoleBinding
+    metadata: {name: "basalt:kube-network-policies"}
+    roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "basalt:kube-network-policies"}
+    subjects:
+    - {kind: ServiceAccount, name: kube-network-policies, namespace: kube-system}
+    ---
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: {name: kube-network-policies, namespace: kube-system}
+    spec:
+      selector:
+        matchLabels: {k8s-app: kube-network-policies}
+      template:
+        metadata:
+          labels: {k8s-app: kube-network-policies}
+        spec:
+          serviceAccountName: kube-network-policies
+          priorityClassName: system-node-critical
+          hostNetwork: true
+          tolerations:
+          - operator: Exists
+          containers:
+          - name: kube-network-policies
+            image: registry.k8s.io/networking/kube-network-policies:v1.1.1
+            command:
+            - /bin/netpol
+            - --hostname-override=$(NODE_NAME)
+            - --metrics-bind-address=127.0.0.1:9080
+            - --fail-open=false # Otherwise a crash or a full queue lets all packets pass.
+            - --disable-nri # Its socket would give the pod control of all containers.
             env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             resources:

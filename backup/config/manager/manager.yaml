@@ -21,7 +21,7 @@ spec:
       enableServiceLinks: false
       containers:
       - name: manager
-        image: registry.invalid/basalt-backup:v0.3.0
+        image: registry.invalid/basalt-backup:v0.3.1
         args:
         - --leader-elect
         env:

@@ -21,7 +21,7 @@ spec:
       enableServiceLinks: false
       containers:
       - name: manager
-        image: registry.invalid/basalt-bootstrap-kubeadm:v100.14.3
+        image: registry.invalid/basalt-bootstrap-kubeadm:v100.14.4
         # Named so that an apply over the Deployment of another build of this provider replaces its command.
         command: [/manager]
         args:

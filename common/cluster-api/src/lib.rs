@@ -3,6 +3,7 @@
 
 pub mod conditions;
 pub mod crd;
+pub mod etcd;
 mod field_error;
 pub mod ipam;
 pub mod labels;

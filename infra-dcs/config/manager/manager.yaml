@@ -23,7 +23,7 @@ spec:
       automountServiceAccountToken: false
       containers:
       - name: manager
-        image: registry.invalid/basalt-dcs-controller:v0.4.0
+        image: registry.invalid/basalt-dcs-controller:v0.5.0
         # Named so that an apply over the Deployment of another build of this provider replaces its command.
         command: [/manager]
         args:
@@ -91,7 +91,7 @@ spec:
           mountPath: /var/run/secrets/kubernetes.io/serviceaccount
           readOnly: true
       - name: adapter
-        image: registry.invalid/basalt-dcs-adapter:v0.4.0
+        image: registry.invalid/basalt-dcs-adapter:v0.5.0
         args:
         - serve
         - --socket=/run/basalt/machine.sock

@@ -20,8 +20,10 @@ pub const CREDENTIALS_SECRET: &str = "dcs-credentials";
 pub const MANIFEST: &str = include_str!("../../../infra-dcs/templates/basalt-v1.yaml");
 
 /// Digests of the patches in earlier releases. They render the same from the variables that they have.
-const EARLIER_PATCHES: [&str; 1] =
-    ["043521571e906ca68f378bc21ef5934aa2b899da8c513a4149a6fb47be62c026"];
+const EARLIER_PATCHES: [&str; 2] = [
+    "043521571e906ca68f378bc21ef5934aa2b899da8c513a4149a6fb47be62c026",
+    "57e75d29f501d82919d2a1c51d213ee4be7e21a47748ea7870c3092188436920",
+];
 
 /// Where the patches of a stored class come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

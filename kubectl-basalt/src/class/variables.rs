@@ -50,6 +50,9 @@ pub fn machine_settings(group: &Group) -> Map<String, Value> {
     settings.remove("versions");
     settings.insert("version".to_owned(), json!(group.version));
     settings.insert("vmTemplate".to_owned(), json!(group.vm_template()));
+    if own == Replaces::ControlPlane {
+        settings.insert("etcd".to_owned(), json!(group.etcd()));
+    }
     settings.insert("failureDomain".to_owned(), json!(group.spec.failure_domain));
     settings
         .entry("pool")

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use cluster_api::etcd::{REQUIREMENTS, Requirement};
 use kube::core::DynamicObject;
 use serde_json::Value;
 
@@ -15,29 +16,6 @@ use crate::{
     object::{ObjectReference, Objects, deleted, kind, text},
 };
 
-/// What the upgrade of a release series of etcd requires.
-struct Limit {
-    /// The first release of the series that can be upgraded.
-    first_safe: Release,
-    /// The version of Kubernetes that installs the next series.
-    kubernetes: &'static str,
-    /// The release to install before the upgrade.
-    recommended: &'static str,
-}
-
-/// The control plane provider has the same limits.
-const LIMITS: [Limit; 2] = [
-    Limit {
-        first_safe: Release::new(3, 5, 20),
-        kubernetes: "1.34",
-        recommended: "3.5.26",
-    },
-    Limit {
-        first_safe: Release::new(3, 6, 11),
-        kubernetes: "1.37",
-        recommended: "3.6.11",
-    },
-];
 /// Configuration of etcd in a `KubeadmControlPlane`.
 const SPEC: &str = "/spec/kubeadmConfigSpec/clusterConfiguration/etcd";
 
@@ -101,14 +79,7 @@ pub(super) fn version(view: &ClusterView<'_>, members: Option<&Members>) -> Opti
         .iter()
         .find(|group| group.is_control_plane)?
         .owner?;
-    let limit = |tag: &str| {
-        let found = release(tag)?;
-        LIMITS
-            .iter()
-            .find(|limit| found.series <= limit.first_safe.series)
-            .filter(|limit| found < limit.first_safe)
-    };
-    let is_old = |tag: &&str| limit(tag).is_some();
+    let is_old = |tag: &&str| unmet_requirement(tag).is_some();
     let running: Vec<_> = members
         .iter()
         .flat_map(|members| &members.images)
@@ -130,23 +101,34 @@ pub(super) fn version(view: &ClusterView<'_>, members: Option<&Members>) -> Opti
         }
         _ => return None,
     };
-    let Limit {
-        first_safe,
+    let Requirement {
+        target: (major, minor),
         kubernetes,
         recommended,
-    } = limit(tag)?;
-    let Series { major, minor } = first_safe.series;
-    let cure = if class::name_of(view.object) == class::NAME {
-        "the class cannot set its tag, so look for a patch release of Kubernetes that installs"
+        ..
+    } = unmet_requirement(tag)?;
+    let field = if class::name_of(view.object) == class::NAME {
+        "`etcd` in the item of `versions` for its current version"
     } else {
-        "set clusterConfiguration.etcd.local.imageTag to"
+        "clusterConfiguration.etcd.local.imageTag"
     };
     let message = format!(
-        "{subject} cannot be upgraded safely to {major}.{}, which Kubernetes {kubernetes} and \
-         later install; {cure} release {recommended} or a later {major}.{minor} release before",
-        minor + 1
+        "{subject} cannot be upgraded safely to {major}.{minor}, which Kubernetes 1.{kubernetes} \
+         and later install; before that upgrade, set {field} to the tag of release {recommended} \
+         or of a later {major}.{} release",
+        minor - 1
     );
     Some(Finding::new(Level::Warning, message))
+}
+
+/// Returns the requirement for the next upgrade of etcd, if the release of this tag is too old.
+fn unmet_requirement(tag: &str) -> Option<&'static Requirement> {
+    let Release { series, patch } = release(tag)?;
+    let Series { major, minor } = series;
+    let next = REQUIREMENTS
+        .iter()
+        .find(|rule| (major, minor) < rule.target);
+    next.filter(|rule| (major, minor, patch) < rule.oldest)
 }
 
 pub(super) fn port(members: &Members) -> Option<Finding> {

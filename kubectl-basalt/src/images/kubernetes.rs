@@ -15,7 +15,7 @@ pub struct ControlPlane {
     pub version: String,
     /// kubeadm's `ClusterConfiguration`.
     configuration: Value,
-    /// The variable `versions` of the class, with the tags of CoreDNS.
+    /// The variable `versions` of the class, with the tags of CoreDNS and etcd.
     versions: Vec<Value>,
 }
 
@@ -99,21 +99,20 @@ impl ControlPlane {
                 .map(str::to_owned)
         };
         let (name, default_tag) = default.rsplit('/').next()?.split_once(':')?;
-        let settings = match name {
+        let mut listed = self.versions.iter();
+        let item = listed.find(|item| item["kubernetes"] == version);
+        let item = item.unwrap_or(&Value::Null);
+        let (settings, tag_in_class) = match name {
             "etcd" if self.configuration["etcd"]["external"].is_object() => return None,
-            "etcd" => &self.configuration["etcd"]["local"],
-            "coredns" => &self.configuration["dns"],
-            _ => &Value::Null,
+            "etcd" => (&self.configuration["etcd"]["local"], &item["etcd"]),
+            "coredns" => (&self.configuration["dns"], &item["coreDNS"]),
+            _ => (&Value::Null, &Value::Null),
         };
         let tag = if name.starts_with("kube-") {
             format!("v{}", version.trim_start_matches('v').replace('+', "_"))
         } else {
-            let listed = self
-                .versions
-                .iter()
-                .find(|listed| name == "coredns" && listed["kubernetes"] == version);
-            text(listed.map_or(&settings["imageTag"], |listed| &listed["coreDNS"]))
-                .unwrap_or_else(|| default_tag.to_owned())
+            let chosen = text(tag_in_class).or_else(|| text(&settings["imageTag"]));
+            chosen.unwrap_or_else(|| default_tag.to_owned())
         };
         let repository = text(&settings["imageRepository"])
             .or_else(|| text(&self.configuration["imageRepository"]));
@@ -187,6 +186,19 @@ mod tests {
             ]
         );
         assert_eq!(images(&objects[..1]).len(), 3);
+    }
+
+    #[test]
+    fn takes_the_tag_of_etcd_from_the_item_of_the_version() {
+        let versions = json!([
+            {"kubernetes": "v1.35.0", "etcd": "3.5.26-0"},
+            {"kubernetes": "v1.36.3", "etcd": "3.6.16-0"},
+        ]);
+        let variables = json!([{"name": "versions", "value": versions}]);
+        let topology = json!({"version": "v1.36.3", "variables": variables});
+        let mut found = images(&[json!({"kind": "Cluster", "spec": {"topology": topology}})]);
+        found.retain(|image| image.contains("etcd"));
+        assert_eq!(found, ["registry.k8s.io/etcd:3.6.16-0"]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Checks of `doctor` on small clusters.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use crypto::pki::{EncryptionAlgorithm, generate_ca};
@@ -450,28 +450,14 @@ fn warns_before_the_authority_of_webhooks_expires() {
 /// The control plane provider refuses the same upgrades.
 #[test]
 fn has_the_limit_of_the_control_plane_provider_for_etcd() {
-    let source = "../controlplane-kubeadm/src/controlplane/decide/upgrade.rs";
-    let source = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(source)).unwrap();
     let found = |tag: String| {
         let etcd = json!({"clusterConfiguration": {"etcd": {"local": {"imageTag": tag}}}});
         problems(&objects(|all| {
             all[2]["spec"]["kubeadmConfigSpec"] = etcd.clone();
         }))
     };
-    let source: String = source.split_whitespace().collect();
-    let limits: Vec<_> = source.split("),oldest:(").skip(1).collect();
-    assert_eq!(limits.len(), 2);
-    for limit in limits {
-        let numbers: Vec<u64> = limit
-            .split(')')
-            .next()
-            .unwrap()
-            .split(',')
-            .map(|number| number.parse().unwrap())
-            .collect();
-        let [major, minor, patch] = numbers[..] else {
-            panic!("{numbers:?}")
-        };
+    for requirement in cluster_api::etcd::REQUIREMENTS {
+        let (major, minor, patch) = requirement.oldest;
         assert_eq!(found(format!("v{major}.{minor}.{patch}-251117")), []);
         let old = found(format!("{major}.{minor}.{}-0", patch - 1));
         assert_eq!((old.len(), old[0].0, old[0].1), (1, "etcd", Level::Warning));
@@ -602,7 +588,14 @@ fn checks_running_members_of_etcd() {
             },
         )
     };
-    assert_eq!(found(&["3.5.26-0"], Vec::new()), []);
+    for safe in ["3.5.26-0", "3.6.11-0", "3.7.0-0"] {
+        assert_eq!(found(&[safe], Vec::new()), []);
+    }
+    let of_kubeadm = found(&["3.6.8-0"], Vec::new()).remove(0).2;
+    assert!(
+        of_kubeadm.contains("Kubernetes 1.37") && of_kubeadm.contains("tag of release 3.6.11"),
+        "{of_kubeadm}"
+    );
     assert_eq!(levels(&found(&[], Vec::new())), [("etcd", Level::Skipped)]);
     let both = found(&["3.5.17-0", "3.5.26-0", "3.5.17-0"], addresses);
     assert!(

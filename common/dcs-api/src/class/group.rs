@@ -172,6 +172,11 @@ impl Group {
         self.release()?.core_dns.as_deref()
     }
 
+    /// Returns the tag of etcd for its version, if the file has one.
+    pub fn etcd(&self) -> Option<&str> {
+        self.release()?.etcd.as_deref()
+    }
+
     /// Returns the VM template of its version.
     pub fn vm_template(&self) -> Option<&str> {
         Some(&self.release()?.vm_template)

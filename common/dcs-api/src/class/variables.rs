@@ -72,6 +72,7 @@ pub struct Version {
     pub vm_template: String,
     #[serde(rename = "coreDNS")]
     pub core_dns: Option<String>,
+    pub etcd: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,44 +1,16 @@
 //! Checks etcd's rules for the step from the release of its members to that of new Machines.
 
-use cluster_api::{messages::LOCAL_ETCD, version::Version};
+use cluster_api::{
+    etcd::{REQUIREMENTS, Requirement, installed_with},
+    messages::LOCAL_ETCD,
+    version::Version,
+};
 
 use super::super::{
     desired_state::DesiredState,
     facts::{EtcdTarget, Facts},
 };
 use etcd::{EtcdMember, Minor};
-
-/// The minor release of etcd that kubeadm installs, from a minor version of Kubernetes on.
-const INSTALLED: [(u64, Minor); 3] = [(37, (3, 7)), (34, (3, 6)), (22, (3, 5))];
-
-/// The oldest release from which etcd can be upgraded to a minor release.
-struct Requirement {
-    target: Minor,
-    oldest: (u64, u64, u64),
-    /// Release to recommend before the upgrade.
-    recommended: &'static str,
-    /// Whether an older release is refused. Otherwise it is only reported.
-    is_enforced: bool,
-}
-
-const REQUIREMENTS: [Requirement; 2] = [
-    // Older releases store the promotion of a learner where etcd 3.6 does not read it
-    // (etcd-io/etcd#19557). The member may become a learner again, and then etcd does not start.
-    Requirement {
-        target: (3, 6),
-        oldest: (3, 5, 20),
-        recommended: "3.5.26",
-        is_enforced: true,
-    },
-    // etcd's upgrade guide requires this release, but kubeadm 1.36 installs an older one, so that a
-    // refusal would stop every upgrade with its defaults.
-    Requirement {
-        target: (3, 7),
-        oldest: (3, 6, 11),
-        recommended: "3.6.11",
-        is_enforced: false,
-    },
-];
 
 const CONFIG: &str = "spec.kubeadmConfigSpec";
 
@@ -54,12 +26,7 @@ pub fn etcd_target(desired: &DesiredState) -> EtcdTarget {
         .map(str::parse::<Version>)
     {
         Some(Ok(release)) => Some(release.minor()),
-        _ => desired.parsed_version().and_then(|version| {
-            INSTALLED
-                .iter()
-                .find(|(kubernetes, _)| version.is_at_least(1, *kubernetes))
-                .map(|(_, etcd)| *etcd)
-        }),
+        _ => desired.parsed_version().as_ref().and_then(installed_with),
     };
     let mut flags = local
         .into_iter()

@@ -3,6 +3,7 @@
 //! Only a value that can never work is refused. The schemas of the class and its admission policy
 //! have the rules that need no code.
 
+mod etcd;
 mod node;
 
 use std::{collections::BTreeSet, path::Path};
@@ -27,6 +28,7 @@ pub fn variables(old: Option<&Definition>, new: &Definition) -> ValidationResult
     let known = old.map(alone).unwrap_or_default();
     let mut warnings = added(found.warnings, &known.warnings);
     warnings.extend(old.and_then(|old| lowered_dns(old, new)));
+    warnings.extend(old.and_then(|old| etcd::risk(old.control_plane(), new.control_plane())));
     Errors(added(found.errors.0, &known.errors.0)).into_result(warnings)
 }
 
@@ -89,6 +91,7 @@ fn alone(definition: &Definition) -> Findings {
         rollout(group, &mut found);
         node::validate(group, &mut found);
         core_dns(group, definition.control_plane(), &mut found);
+        etcd::in_override(group, definition.control_plane(), &mut found);
     }
     found
 }
@@ -203,6 +206,10 @@ mod tests {
     use super::*;
 
     fn definition(of_cluster: &Value, of_workers: &Value) -> Definition {
+        of_version("v1.36.8", of_cluster, of_workers)
+    }
+
+    fn of_version(version: &str, of_cluster: &Value, of_workers: &Value) -> Definition {
         let list = |values: &Value| -> Value {
             let values = values.as_object().into_iter().flatten();
             values
@@ -222,7 +229,7 @@ mod tests {
         let group = json!({"name": "w", "variables": {"overrides": list(of_workers)}});
         let topology = json!({
             "classRef": {"name": "basalt-v1"},
-            "version": "v1.36.8",
+            "version": version,
             "variables": list(&values),
             "workers": {"machineDeployments": [group]},
         });
@@ -329,10 +336,36 @@ mod tests {
         assert_eq!(verdict(&values, &json!({})), expected);
     }
 
-    #[test]
-    fn names_the_override_of_a_group() {
+    #[rstest]
+    #[case::default_of_kubeadm("v1.36.8", "v1.37.3", "safe only from 3.6.11")]
+    #[case::old_tag("v1.36.8 3.6.10-0", "v1.37.3", "in the item of v1.36.8")]
+    #[case::only_the_tag("v1.36.8", "v1.36.8 3.7.0-0", "safe only from 3.6.11")]
+    #[case::first_step("v1.36.8", "v1.36.8 3.6.16-0", "")]
+    #[case::second_step("v1.36.8 v3.6.11", "v1.37.3", "")]
+    #[case::etcd_stays("v1.36.8", "v1.37.3 3.6.16-0", "")]
+    #[case::enforced_by_provider("v1.33.9", "v1.34.5", "")]
+    #[case::patch("v1.37.2", "v1.37.3", "")]
+    #[case::copied_tag("v1.37.2", "v1.37.3 3.6.16-0", "members of 3.6 cannot join")]
+    #[case::removed_tag("v1.36.8 3.7.0-0", "v1.36.8", "members of 3.6 cannot join")]
+    #[case::skipped("v1.36.8 3.5.26-0", "v1.37.3", "cannot skip")]
+    fn warns_of_steps_of_etcd(#[case] old: &str, #[case] new: &str, #[case] expected: &str) {
+        let [old, new] = [old, new].map(|text| {
+            let mut words = text.split(' ');
+            let version = words.next().unwrap();
+            let item = json!({"kubernetes": version, "vmTemplate": "t", "etcd": words.next()});
+            of_version(version, &json!({"versions": [item]}), &json!({}))
+        });
+        let warnings = variables(Some(&old), &new).unwrap().concat();
+        assert!(warnings.contains(expected), "{warnings}");
+        assert_eq!(warnings.is_empty(), expected.is_empty(), "{warnings}");
+    }
+
+    #[rstest]
+    #[case::core_dns(versions("v1.15.0"))]
+    #[case::etcd(json!([{"kubernetes": "v1.36.8", "vmTemplate": "t", "etcd": "3.6.16-0"}]))]
+    fn names_the_override_of_a_group(#[case] own: Value) {
         assert_eq!(
-            verdict(&json!({}), &json!({"versions": versions("v1.15.0")})),
+            verdict(&json!({}), &json!({"versions": own})),
             "warn spec.topology.workers.machineDeployments[w].variables.overrides[versions].value"
         );
     }

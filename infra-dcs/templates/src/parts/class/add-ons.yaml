@@ -172,6 +172,42 @@ metadata:
 data:
   network-policies.yaml: |
     # include network-policies.yaml
+            image: registry.k8s.io/networking/kube-network-policies:v0.8.0
+            command: [/bin/netpol, --hostname-override=$(NODE_NAME), "--metrics-bind-address=127.0.0.1:9080"]
+            # include network-policies-container.yaml
+---
+apiVersion: addons.cluster.x-k8s.io/v1beta2
+kind: ClusterResourceSet
+metadata:
+  name: network-policies-v1.1.1
+  labels:
+    infrastructure.cluster.x-k8s.io/add-on: network-policies
+spec:
+  strategy: Reconcile
+  clusterSelector:
+    matchLabels:
+      infrastructure.cluster.x-k8s.io/network-policies: "true"
+      infrastructure.cluster.x-k8s.io/network-policies-version: v1.1.1
+  resources:
+  - {kind: ConfigMap, name: network-policies-v1.1.1}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: network-policies-v1.1.1
+  labels:
+    clusterctl.cluster.x-k8s.io/move: "" # It has no owner while no cluster selects the add-on.
+data:
+  network-policies.yaml: |
+    # include network-policies.yaml
+            image: registry.k8s.io/networking/kube-network-policies:v1.1.1
+            command:
+            - /bin/netpol
+            - --hostname-override=$(NODE_NAME)
+            - --metrics-bind-address=127.0.0.1:9080
+            - --fail-open=false # Otherwise a crash or a full queue lets all packets pass.
+            - --disable-nri # Its socket would give the pod control of all containers.
+            # include network-policies-container.yaml
 ---
 apiVersion: addons.cluster.x-k8s.io/v1beta2
 kind: ClusterResourceSet

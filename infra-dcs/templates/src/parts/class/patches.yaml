@@ -206,10 +206,17 @@
             extraArgs: {{ template "arguments" list $server $controllers $user.controllerManager }}
           scheduler:
             extraArgs: {{ template "arguments" list $server $user.scheduler }}
-          {{- with $user.etcd }}
+          {{- $etcdTag := "" }}
+          {{- range .versions }}{{ if eq .kubernetes $.builtin.controlPlane.version }}{{ $etcdTag = .etcd }}{{ end }}{{ end }}
+          {{- if or $etcdTag $user.etcd }}
           etcd:
             local:
+              {{- with $etcdTag }}
+              imageTag: {{ toJson . }}
+              {{- end }}
+              {{- with $user.etcd }}
               extraArgs: {{ template "arguments" list . }}
+              {{- end }}
           {{- end }}
           {{- range .versions }}{{ if and .coreDNS (eq .kubernetes $.builtin.controlPlane.version) }}
           dns: {imageTag: {{ toJson .coreDNS }} }

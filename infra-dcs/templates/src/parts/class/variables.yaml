@@ -69,6 +69,13 @@
             type: string
             pattern: '^v?\d+\.\d+\.\d+[-._\w]*$'
             description: Tag of the image of CoreDNS. Without it, CoreDNS keeps its version. A change replaces no machine.
+          etcd:
+            type: string
+            maxLength: 128
+            pattern: '^v?3\.\d+\.\d+(-[-.\w]+)?$'
+            description: >-
+              Tag of the image of etcd, such as 3.6.16-0. Without it, kubeadm of this version chooses the tag. A change
+              replaces the control plane machines.
 - name: placement
   required: true
   schema:
