@@ -8,7 +8,7 @@ metadata:
     infrastructure.cluster.x-k8s.io/network-plugin: flannel
     infrastructure.cluster.x-k8s.io/network-plugin-version: v0.28.9
     infrastructure.cluster.x-k8s.io/network-policies: "true"
-    infrastructure.cluster.x-k8s.io/network-policies-version: v0.8.0
+    infrastructure.cluster.x-k8s.io/network-policies-version: v1.1.1
     infrastructure.cluster.x-k8s.io/service-load-balancer: metallb
     infrastructure.cluster.x-k8s.io/service-load-balancer-version: v0.16.2
 spec:
@@ -22,7 +22,7 @@ spec:
   topology:
     classRef:
       name: basalt-v1
-    version: v1.36.8
+    version: v1.37.3
     controlPlane:
       replicas: 3
     workers:
@@ -40,9 +40,8 @@ spec:
         vrid: 10 # The control plane machines serve this address themselves.
     - name: versions # To upgrade, add an item here, and change `version` above.
       value:
-      - kubernetes: v1.36.8
-        vmTemplate: basalt-node-v1.36.8-20261201-093000-verified
-        coreDNS: v1.14.2
+      - kubernetes: v1.37.3
+        vmTemplate: basalt-node-v1.37.3-20261215-101500-verified
     - name: placement
       value:
         folder: kubernetes

@@ -18,7 +18,7 @@ spec:
   topology:
     classRef:
       name: basalt-v1
-    version: v1.36.8
+    version: v1.37.3
     controlPlane:
       replicas: 3
     workers:
@@ -53,8 +53,8 @@ spec:
         vrid: 10 # The control plane machines serve this address themselves.
     - name: versions # To upgrade, add an item here, and change `version` above.
       value:
-      - kubernetes: v1.36.8
-        vmTemplate: basalt-node-v1.36.8-20261201-093000-verified
+      - kubernetes: v1.37.3
+        vmTemplate: basalt-node-v1.37.3-20261215-101500-verified
     - name: placement
       value:
         folder: kubernetes

@@ -25,3 +25,9 @@ jobs:
         fetch-depth: 0
         persist-credentials: false
     - run: .ci/with-tools cargo xtask test --all
+    # The next checkout discards the results unless a person commits them.
+    - if: always()
+      uses: actions/upload-artifact@v4
+      with:
+        name: test-results
+        path: test-results.jsonl

@@ -77,7 +77,7 @@ fn known(name: &str) -> Option<BoxedStrategy<Value>> {
             one_of(&[json!(["api.example.org", "10.0.0.9"])])
         }
         "endpoints" => one_of(&[json!(["https://10.0.0.3:2379"])]),
-        "featureGates" => one_of(&[json!({"NodeLocalCRISocket": true})]),
+        "featureGates" => one_of(&[json!({"RootlessControlPlane": false})]),
         "imageRepository" => one_of(&[json!("registry.example.org/kubernetes")]),
         "imageTag" => one_of(&[json!("v1.2.3-4")]),
         "criSocket" => one_of(&[json!("unix:///run/containerd/containerd.sock")]),

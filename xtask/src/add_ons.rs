@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::json;
 use xtask::{
-    command,
+    command, pins,
     progress::Progress,
     providers::NODE_PLUGIN,
     toolchain::{self, Build},
@@ -14,11 +14,10 @@ use xtask::{
 use crate::environment::{self, Prepared};
 
 /// The name of each image, and the path of the program in upstream's image.
-const IMAGES: [(&str, &str); 4] = [
+const IMAGES: [(&str, &str); 3] = [
     ("controller", "/controller"),
     ("speaker", "/speaker"),
     ("local-path-provisioner", "/usr/bin/local-path-provisioner"),
-    ("kube-network-policies", "/bin/netpol"),
 ];
 
 /// The user of upstream's images for a management cluster.
@@ -30,6 +29,7 @@ pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
         let program = toolchain::program("add-ons", name, Build::Debug, progress)?;
         add(prepared, name, &[path], "", &program)?;
     }
+    network_policies(prepared, progress)?;
     // The scripts that create and delete a volume use only these programs.
     let programs = [
         "--program=/bin/sh",
@@ -38,6 +38,19 @@ pub fn prepare(prepared: &Prepared, progress: &Progress) -> Result<()> {
         "--program=/bin/sleep",
     ];
     command::output(prepared.add_image("busybox").args(programs)).map(drop)
+}
+
+/// Adds each version under its own tag, because a scenario upgrades between them.
+fn network_policies(prepared: &Prepared, progress: &Progress) -> Result<()> {
+    const NAME: &str = "kube-network-policies";
+    let pins = pins::list()?;
+    for pin in pins.iter().filter(|pin| pin.name.starts_with(NAME)) {
+        let program = toolchain::program(&pin.folders[0], NAME, Build::Debug, progress)?;
+        let file = format!("--file=/bin/netpol={}", program.display());
+        let mut add = prepared.add_image(NAME);
+        command::output(add.args(["--tag", &pin.version, &file]))?;
+    }
+    Ok(())
 }
 
 /// Does the same for the other images of a bundle.

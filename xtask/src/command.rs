@@ -56,6 +56,12 @@ pub fn git(checkout: &Path, arguments: &[&str]) -> Result<String> {
     Ok(printed.trim_end().to_owned())
 }
 
+/// Returns the time in UTC, in a format of the program `date`.
+pub fn utc_time(format: &str) -> Result<String> {
+    let time = output(Command::new("date").args(["-u", &format!("+{format}")]))?;
+    Ok(time.trim_end().to_owned())
+}
+
 fn cargo_program() -> OsString {
     env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
 }

@@ -5,20 +5,14 @@ use std::{fs, path::PathBuf};
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 
-use crate::{command, packages, paths, progress::Progress, root};
+use crate::{command, paths, progress::Progress, root};
 
 /// The system runs programs that were built outside, so its C library must not be older.
 const RELEASE: &str = "trixie";
 const PACKAGES: &str = "linux-image-amd64,systemd-sysv,udev,kmod,iproute2,procps";
 
-/// Returns the root file system, and installs the programs that boot it. Builds it if it is not in
-/// the cache.
+/// Returns the root file system. Builds it if it is not in the cache.
 pub fn root(progress: &Progress) -> Result<PathBuf> {
-    let programs = [
-        ("qemu-system-x86_64", "qemu-system-x86"),
-        ("mke2fs", "e2fsprogs"),
-    ];
-    packages::require(&programs, progress)?;
     let key = Sha256::digest(format!("{RELEASE} {PACKAGES}"));
     let system = paths::cache().join(format!("debian-host-{key:.16x}"));
     if system.is_dir() {

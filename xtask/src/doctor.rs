@@ -117,10 +117,8 @@ mod tests {
     fn demands_the_go_that_the_modules_need_and_the_readme_names() {
         let read = |path| std::fs::read_to_string(path).unwrap();
         let modules = paths::workspace().join("e2e/toolchain").read_dir().unwrap();
-        // Only one long scenario builds the Operator, so users need not have its version.
         let needed = modules
             .map(|module| module.unwrap().path())
-            .filter(|module| !module.ends_with("operator"))
             .filter_map(|module| {
                 let text = read(module.join("go.mod"));
                 text.lines()

@@ -4,7 +4,7 @@
 use std::{
     path::{Path, PathBuf},
     process::Command,
-    sync::OnceLock,
+    sync::{Mutex, MutexGuard, PoisonError},
     thread,
 };
 
@@ -13,7 +13,7 @@ use xtask::{
     command, host, packages, paths,
     progress::Progress,
     proxy, root,
-    toolchain::{Build, Needs, Selection},
+    toolchain::{Build, MINIMUM_GO, Needs, Selection, runc},
 };
 
 /// Binaries of this project that every environment runs.
@@ -30,7 +30,7 @@ pub struct Prepared {
     toolchain: PathBuf,
     binaries: PathBuf,
     /// The guest image of this run. Another run, such as a demo, can make another one the default.
-    image: OnceLock<PathBuf>,
+    image: Mutex<Option<PathBuf>>,
 }
 
 impl Prepared {
@@ -39,7 +39,7 @@ impl Prepared {
         Self {
             toolchain,
             binaries,
-            image: OnceLock::new(),
+            image: Mutex::default(),
         }
     }
 
@@ -54,11 +54,14 @@ impl Prepared {
 
     /// Runs the simulator to build the guest images.
     pub fn build_images(&self, other_kubernetes: Option<&Path>, progress: &Progress) -> Result<()> {
+        let runc = runc::for_sandboxes(progress)?;
         let stage = progress.stage("guest image");
         let mut build = self.simulator();
         build
             .args(["image", "build", "--toolchain-bin"])
             .arg(&self.toolchain)
+            .arg("--runc")
+            .arg(runc)
             .arg("--cache")
             .arg(images());
         if let Some(dir) = other_kubernetes {
@@ -69,7 +72,7 @@ impl Prepared {
             .lines()
             .last()
             .context("the simulator named no guest image")?;
-        self.image.get_or_init(|| image.into());
+        *self.image() = Some(image.into());
         stage.done("");
         Ok(())
     }
@@ -92,7 +95,11 @@ impl Prepared {
 
     /// Returns the directory of the guest image that this run has built, or else their cache.
     pub fn images(&self) -> PathBuf {
-        self.image.get().cloned().unwrap_or_else(images)
+        self.image().clone().unwrap_or_else(images)
+    }
+
+    fn image(&self) -> MutexGuard<'_, Option<PathBuf>> {
+        self.image.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the path of a third-party binary.
@@ -131,6 +138,10 @@ pub fn prepare(
         packages::ensure_build_tools(progress)
     }?;
     let programs = Selection::new(needs, Build::Debug, assets)?;
+    ensure!(
+        programs.missing().is_empty() || packages::find("go").is_some(),
+        "go is not installed; install Go {MINIMUM_GO} or later"
+    );
     // All three have long phases that use one core or none, so running them at the same time saves
     // time.
     let toolchain = thread::scope(|scope| {

@@ -49,8 +49,8 @@ enum Task {
     Test(test::Options),
     /// Measure the time, memory and requests of one cluster, or of a fleet, with release builds
     Bench(Bench),
-    /// Generate CRDs and RBAC roles from the Rust types, and check the compatibility of the gRPC
-    /// protocol
+    /// Generate CRDs, RBAC roles and references from the Rust types, apply the versions in
+    /// versions.txt, and check the compatibility of the gRPC protocol
     Gen {
         /// Write no files, and fail if a generated file is out of date
         #[arg(long)]

@@ -1,10 +1,9 @@
-//! What scenarios need in addition to an environment. `e2e run --needs` prints it, and
-//! `cargo xtask test` provides it.
+//! What scenarios need in addition to an environment. `cargo xtask test` provides it.
 
-use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
 
 /// A package or a build that only some scenarios use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub enum Need {
     /// For the commands of the manual.
     Jq,
@@ -47,8 +46,8 @@ pub enum Need {
     Arm64,
     /// The images of core Cluster API, metrics-server and cert-manager, and Helm for its manifest.
     ManagementImages,
-    /// Guest images with the newest minor version of Kubernetes.
-    NextKubernetes,
+    /// Guest images with the previous minor version of Kubernetes.
+    PreviousKubernetes,
     /// The node image.
     NodeImage,
     /// An ordinary image with cloud-init.
@@ -57,17 +56,44 @@ pub enum Need {
     DebianHost,
 }
 
+/// A program that must be installed on the host. A test is skipped without it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Program {
+    /// Its name in `PATH`.
+    pub name: &'static str,
+    /// The packages that provide it, if Debian has any.
+    pub packages: &'static [&'static str],
+}
+
+impl Program {
+    /// Returns a program with these packages.
+    pub const fn new(name: &'static str, packages: &'static [&'static str]) -> Self {
+        Self { name, packages }
+    }
+}
+
 impl Need {
-    /// Returns the program, that must be installed on the host.
-    pub fn program(self) -> Option<&'static str> {
+    /// Returns the programs that must be installed on the host.
+    pub fn programs(self) -> Vec<Program> {
         match self {
-            Self::Arm64 => Some("qemu-aarch64"),
-            Self::Jq => Some("jq"),
-            Self::Registry => Some("skopeo"),
-            Self::Backup => Some("age"),
-            Self::Minio => Some("minio"),
-            Self::ManagementImages => Some("helm"),
-            _ => None,
+            Self::Arm64 => vec![
+                Program::new("qemu-aarch64", &["qemu-user"]),
+                Program::new(
+                    "aarch64-linux-gnu-gcc",
+                    &["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"],
+                ),
+            ],
+            Self::Jq => vec![Program::new("jq", &["jq"])],
+            Self::Registry => vec![Program::new("skopeo", &["skopeo"])],
+            Self::Backup => vec![Program::new("age", &["age"])],
+            Self::Minio => vec![Program::new("minio", &[])],
+            Self::ManagementImages => vec![Program::new("helm", &[])],
+            Self::DebianHost => vec![
+                Program::new("qemu-system-x86_64", &["qemu-system-x86"]),
+                Program::new("mke2fs", &["e2fsprogs"]),
+                Program::new("genisoimage", &["genisoimage"]),
+            ],
+            _ => Vec::new(),
         }
     }
 }

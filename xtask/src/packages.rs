@@ -38,6 +38,12 @@ pub const NEEDED: &[(&str, &str, &str)] = &[
     ("kill", "procps", "stopping guests"),
     ("nsenter", "util-linux", "entering namespaces"),
     ("mount", "mount", "overlay and bind mounts of guests"),
+    ("pkg-config", "pkg-config", "the build of runc"),
+    (
+        "/usr/include/seccomp.h",
+        "libseccomp-dev",
+        "the build of runc",
+    ),
 ];
 
 /// Number of the first entries of [`NEEDED`], which every command needs. The others are for sandbox
@@ -122,14 +128,14 @@ pub fn require(programs: &[(&str, &str)], progress: &Progress) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
-    let install = install_command(&packages);
     if !can_install() {
         bail!(
-            "these system packages are missing: {}\nas root on Debian or Ubuntu: {install}",
-            packages.join(", ")
+            "these system packages are missing: {}\nas root on Debian or Ubuntu: {}",
+            packages.join(", "),
+            install_command(&packages)
         );
     }
-    install_packages(&packages, progress)?;
+    install(&packages, progress)?;
     let left = missing_of(programs);
     if !left.is_empty() {
         bail!("still missing after installation: {}", left.join(", "));
@@ -139,18 +145,14 @@ pub fn require(programs: &[(&str, &str)], progress: &Progress) -> Result<()> {
 
 /// Installs a program with a package of the same name for a test, which is skipped without it.
 pub fn ensure_for_test(program: &str, progress: &Progress) -> Result<()> {
-    ensure_from(program, &[program], progress)
-}
-
-/// Like [`ensure_for_test`], for a program whose packages have other names.
-pub fn ensure_from(program: &str, packages: &[&str], progress: &Progress) -> Result<()> {
     if find(program).is_some() || !can_install() {
         return Ok(());
     }
-    install_packages(packages, progress)
+    install(&[program], progress)
 }
 
-fn install_packages(packages: &[&str], progress: &Progress) -> Result<()> {
+/// Installs packages. The caller has checked [`can_install`].
+pub fn install(packages: &[&str], progress: &Progress) -> Result<()> {
     progress.line(format!(
         "Installing system packages: {}",
         packages.join(", ")

@@ -25,7 +25,7 @@ use crate::{
 pub const PLAIN_IMAGE: Definition = ("e2e/plain-image", "debian");
 
 /// Programs and files that guests need, and their Debian packages.
-const PACKAGES: &[(&str, &str)] = &[
+pub const PACKAGES: &[(&str, &str)] = &[
     ("qemu-system-x86_64", "qemu-system-x86"),
     ("qemu-img", "qemu-utils"),
     ("/usr/share/ovmf/OVMF.fd", "ovmf"),

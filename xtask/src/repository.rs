@@ -28,8 +28,14 @@ use crate::{
 
 /// Name of the file with the ClusterClass, in the directory of releases.
 pub const CLASS_FILE: &str = "basalt-v1.yaml";
-/// The content of that file.
-pub const CLASS: &str = include_str!("../../infra-dcs/templates/basalt-v1.yaml");
+
+/// Returns the content of that file.
+pub fn class() -> Result<String> {
+    let file = paths::workspace()
+        .join("infra-dcs/templates")
+        .join(CLASS_FILE);
+    fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
+}
 
 /// A provider of Cluster API, whose release is rendered from its source.
 struct UpstreamProvider {
@@ -213,7 +219,7 @@ pub fn write_configuration(output: &Path) -> Result<()> {
             ));
         }
     }
-    fs::write(output.join(CLASS_FILE), CLASS)?;
+    fs::write(output.join(CLASS_FILE), class()?)?;
     Ok(fs::write(output.join("clusterctl.yaml"), configuration)?)
 }
 

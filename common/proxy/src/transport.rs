@@ -35,7 +35,7 @@ pub enum Error {
 }
 
 /// Builds a service as kube does, but with keepalive and proxies, and without retries, tracing and
-/// compression.
+/// compression. kube cannot read the compressed streamed lists of Kubernetes 1.37.
 pub fn build(
     config: &Config,
     tls: ClientConfig,

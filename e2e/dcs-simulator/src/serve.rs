@@ -83,7 +83,7 @@ pub struct ServeArgs {
         long,
         env = "BASALT_SIMULATOR_KUBERNETES_VERSION",
         value_name = "VERSION",
-        default_value = "v1.36.8",
+        default_value = "v1.37.3",
         value_parser = kubernetes_version
     )]
     kubernetes_version: Version,
@@ -240,7 +240,7 @@ fn raise_file_limit() {
 
 fn kubernetes_version(text: &str) -> Result<Version, String> {
     let version = Version::parse(text).filter(|version| version.major == 1);
-    version.ok_or_else(|| format!("`{text}` is not a Kubernetes version such as v1.36.8"))
+    version.ok_or_else(|| format!("`{text}` is not a Kubernetes version such as v1.37.3"))
 }
 
 fn config(args: ServeArgs, signals: Signals) -> Result<Config> {

@@ -94,6 +94,8 @@ pub struct Shape {
     pub workers: u32,
     /// Kubernetes version, such as `v1.36.3`.
     pub version: String,
+    /// The VM template that has this version.
+    pub vm_template: String,
     /// Format of bootstrap data.
     pub boot: BootFormat,
     /// Where its objects come from.
@@ -114,6 +116,7 @@ impl Shape {
             control_plane: 3,
             workers: 2,
             version,
+            vm_template: crate::inventory::IMAGE.to_owned(),
             boot: BootFormat::Ignition,
             source: Source::Published,
             has_virtual_address: false,

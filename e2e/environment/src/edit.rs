@@ -108,7 +108,8 @@ fn set(variables: &mut Value, name: &str, value: Value) {
 
 /// Returns the labels that select an add-on of the class, such as `metallb`.
 pub fn add_on_labels(objects: &[Value], name: &str) -> Result<Value> {
-    let set = objects.iter().find(|object| {
+    // The newest version comes last.
+    let set = objects.iter().rfind(|object| {
         object["kind"] == CLUSTER_RESOURCE_SET.name
             && object["metadata"]["labels"]["infrastructure.cluster.x-k8s.io/add-on"] == name
     });

@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
-use xtask::{paths, repository::CLASS};
+use xtask::{paths, repository};
 
-use crate::{cluster::Shape, manifests, network::Guests, versions};
+use crate::{cluster::Shape, inventory::IMAGE, manifests, network::Guests, versions};
 
 /// The examples have the addresses from 10.0.1.10 on, in the order of a cluster's block.
 const FIRST_HOST: u16 = 10;
@@ -17,6 +17,7 @@ pub fn read(name: &str, shape: &Shape) -> Result<String> {
     let text =
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     Ok(localize(&text, shape)
+        .replace(&versions::pinned()?, &shape.version)
         .replace(
             "Plane:\n      replicas: 3",
             &format!("Plane:\n      replicas: {}", shape.control_plane),
@@ -59,16 +60,13 @@ pub fn behind_load_balancer(text: &str) -> String {
         .collect()
 }
 
-/// Returns the basic example, with the VM template that every simulated site has.
+/// Returns the basic example, with the VM template of the cluster.
 pub fn basic(shape: &Shape) -> Result<String> {
     let mut text = read("basic", shape)?;
     if !shape.has_virtual_address {
         text = behind_load_balancer(&text);
     }
-    let pinned = versions::pinned()?;
-    Ok(text
-        .replace(&format!("-node-{pinned}"), "-node")
-        .replace(&pinned, &shape.version))
+    Ok(text.replace(&format!("{IMAGE}-{}", shape.version), &shape.vm_template))
 }
 
 /// Returns what the examples need: the namespace, the credentials, and the class of the release.
@@ -81,7 +79,7 @@ pub fn prerequisites(shape: &Shape) -> Result<Vec<Value>> {
     {
         secret["metadata"]["name"] = json!("dcs-credentials");
     }
-    objects.extend(in_namespace(CLASS, shape)?);
+    objects.extend(in_namespace(&repository::class()?, shape)?);
     Ok(objects)
 }
 

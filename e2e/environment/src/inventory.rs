@@ -8,7 +8,7 @@ use tokio::process::Command;
 
 use crate::process;
 
-/// VM template of the first Kubernetes version.
+/// VM template of the pinned Kubernetes version.
 pub const IMAGE: &str = "basalt-node";
 
 /// Number of machines of the published size that fit on a host of the default site.

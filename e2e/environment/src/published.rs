@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fs, net::Ipv4Addr};
 
 use anyhow::{Context, Result, bail};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use cluster_api::etcd::installed_with;
 use serde_json::{Value, json};
 use xtask::paths;
 
@@ -130,7 +131,7 @@ impl Shape {
             self.endpoint().to_string(),
         );
         set("site", "5A1C0D3E".into());
-        set("vm-template-name", "basalt-node".into());
+        set("vm-template-name", self.vm_template.clone());
         set("folder-name", "kubernetes".into());
         set("dv-switch-name", "dvs-kubernetes".into());
         set("port-group-name", "pg-nodes".into());
@@ -140,7 +141,13 @@ impl Shape {
         set("control-plane-kubernetes-version", self.version.clone());
         set("worker-kubernetes-version", self.version.clone());
         set("dns-image-tag", "1.14.2".into());
-        set("etcd-image-tag", "v3.6.17".into());
+        let version = self.version.parse().ok();
+        let (major, minor) = version
+            .as_ref()
+            .and_then(installed_with)
+            .unwrap_or_default();
+        // No upgrade of etcd demands a later patch release.
+        set("etcd-image-tag", format!("v{major}.{minor}.20"));
         set(
             "ssh-authorized-keys",
             "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIExampleExampleExampleExampleExampleExampleExam \

@@ -323,6 +323,11 @@ pub async fn patch_cluster(environment: &Environment, shape: &Shape, patch: &Val
 /// Adds the labels of an add-on to a cluster of the class.
 pub async fn select_add_on(environment: &Environment, shape: &Shape, name: &str) -> Result<()> {
     let labels = edit::add_on_labels(&shape.objects()?, name)?;
+    label_cluster(environment, shape, &labels).await
+}
+
+/// Adds labels to a Cluster, or changes their values.
+pub async fn label_cluster(environment: &Environment, shape: &Shape, labels: &Value) -> Result<()> {
     let patch = Patch::Merge(json!({"metadata": {"labels": labels}}));
     kinds::api(
         &environment.management.client,

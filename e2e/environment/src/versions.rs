@@ -8,9 +8,9 @@ pub fn pinned() -> Result<String> {
     toolchain::version_of("kubernetes")
 }
 
-/// Returns the release of the next minor version to which clusters are upgraded.
-pub fn next_minor() -> Result<String> {
-    toolchain::version_of("kubernetes-next")
+/// Returns the release of the minor version before, with which upgrades begin.
+pub fn previous() -> Result<String> {
+    toolchain::version_of("kubernetes-previous")
 }
 
 /// Returns the next patch release.

@@ -183,16 +183,15 @@ fn validate_maps(object: &Value) -> Vec<FieldError> {
 
 fn validate_owners(object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for owner in object::owners(object) {
+    for (index, owner) in object::owners(object).enumerate() {
         for name in ["apiVersion", "kind", "name", "uid"] {
             if owner
                 .get(name)
                 .and_then(Value::as_str)
                 .is_none_or(str::is_empty)
             {
-                errors.push(FieldError::invalid(
-                    format!("metadata.ownerReferences.{name}"),
-                    "",
+                errors.push(FieldError::required(
+                    format!("metadata.ownerReferences[{index}].{name}"),
                     "must not be empty",
                 ));
             }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs};
 
 use anyhow::{Context, Result, bail};
-use dcs_controller::api::MachineReason;
+use dcs_api::MachineReason;
 use environment::{Environment, cluster::Shape, steps, tree};
 use k8s_openapi::api::core::v1::{Event, Secret};
 use kube::{

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use e2e::{api_tier, bench, dcs_bench, fleet, scenarios, tally::Tally};
 use environment::{Inputs, cluster::Replicas, network::Guests, program};
-use xtask::progress::Progress;
+use xtask::{fleet::name, progress::Progress, tier::Tier};
 
 /// Run tests and benchmarks with all components. `cargo xtask` builds what this needs,
 /// and starts it.
@@ -31,11 +31,6 @@ enum Task {
     Dcs(xtask::dcs_bench::Options),
     /// Run the scenarios
     Run(scenarios::Options),
-    /// Print the names of all scenarios with these guests as JSON
-    Names {
-        #[arg(value_enum)]
-        guests: Guests,
-    },
     /// Check CRDs, webhooks and RBAC with a real API server
     Api(api_tier::Options),
 }
@@ -48,7 +43,7 @@ async fn main() -> ExitCode {
         Task::Run(options) => {
             (options.guests != Guests::Memory).then_some(options.environment.as_str())
         }
-        Task::Fleet(_) | Task::Dcs(_) | Task::Names { .. } | Task::Api(_) => None,
+        Task::Fleet(_) | Task::Dcs(_) | Task::Api(_) => None,
     };
     program::run(network_namespace, async |progress| {
         run(&cli.task, &cli.inputs, progress).await
@@ -66,17 +61,17 @@ async fn run(task: &Task, inputs: &Inputs, progress: &Progress) -> Result<ExitCo
             let tally = scenarios::run(inputs, options, progress).await?;
             return Ok(finish(options.tier(), tally));
         }
-        Task::Names { guests } => println!("{}", serde_json::json!(scenarios::names(*guests))),
         Task::Api(options) => {
             let tally = api_tier::run(inputs, options, progress).await?;
-            return Ok(finish("api", tally));
+            return Ok(finish(Tier::Api, tally));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Prints the line that `cargo xtask test` reads, and returns the exit code.
-fn finish(tier: &str, tally: Tally) -> ExitCode {
+fn finish(tier: Tier, tally: Tally) -> ExitCode {
+    let tier = name(tier);
     let Tally {
         passed,
         failed,

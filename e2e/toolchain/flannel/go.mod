@@ -1,5 +1,4 @@
-// flanneld is built from its main.go without two backends (see xtask/src/toolchain.rs), so it is not a `tool`. To update
-// this file, put that main.go beside it, run `go get` and `go mod tidy -e`, and delete main.go again.
+// flanneld is built from its main.go without two backends (see xtask/src/toolchain), so it is not a `tool`.
 module basalt.example/toolchain/flannel
 
 go 1.26.0

@@ -12,7 +12,7 @@ use serde_json::json;
 pub const BASIC: &str = include_str!("../../../examples/basic.yaml");
 pub const NETWORK: &str = "--gateway 10.0.1.1/24 --dns-servers 10.0.0.2 --endpoint 10.0.1.10 --vrid 10 \
     --control-plane-addresses 10.0.1.11-10.0.1.14 --worker-addresses 10.0.1.21-24";
-pub const INVENTORY: &str = r#"{"vmTemplates": ["basalt-node-v1.36.8-20261201-093000-verified"],
+pub const INVENTORY: &str = r#"{"vmTemplates": ["basalt-node-v1.37.3-20261215-101500-verified"],
     "folders": ["kubernetes"], "portGroups": ["dvs-kubernetes/pg-nodes"],
     "datastores": ["ds-1", "ds-2"], "datastoreClusters": ["dsc-kubernetes"]}"#;
 

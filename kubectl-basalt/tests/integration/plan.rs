@@ -111,7 +111,7 @@ fn a_renamed_group_gets_the_disks_only_after_the_free_entries() {
 /// Returns the text of a plan at a site without DRS.
 fn at_site(from: &str, to: &str) -> String {
     let inventory = json!({
-        "systemDisksGB": {"basalt-node-v1.36.8-20261201-093000-verified": 40},
+        "systemDisksGB": {"basalt-node-v1.37.3-20261215-101500-verified": 40},
         "computeClusters": ["a"],
         "drsComputeClusters": [],
         "datastores": ["a"],

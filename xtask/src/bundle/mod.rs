@@ -14,6 +14,7 @@
 mod contents;
 mod images;
 mod parts;
+mod support;
 mod upstream;
 
 use std::{
@@ -24,7 +25,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use xtask::{command, packages, paths, progress::Progress, run_folder::RunFolder};
+use xtask::{command, packages, paths, pins, progress::Progress, run_folder::RunFolder};
 
 use self::{contents::Contents, parts::NodeImage, upstream::Upstream};
 use crate::{release::checksums, shipped::sha256};
@@ -82,6 +83,13 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
         progress,
     };
     let node_image = NodeImage::provide(options.node_image.as_deref(), &upstream, work.path())?;
+    let warnings = warnings(&node_image)?;
+    let warn = || {
+        for warning in &warnings {
+            progress.notice(format!("warning: {warning}"));
+        }
+    };
+    warn();
     let mut contents = Contents::new(work.path().join(NAME));
     // A failed download should show before the long build of a release.
     contents.add_upstream(&upstream, &node_image.kubernetes, work.path())?;
@@ -103,7 +111,20 @@ pub fn run(options: &Options, progress: &Progress) -> Result<()> {
 
     contents.describe(&node_image)?;
     pack(work.path(), &output, progress)?;
+    // The output of the builds has hidden the first time.
+    warn();
     Ok(fs::remove_dir_all(work.path())?)
+}
+
+fn warnings(image: &NodeImage) -> Result<Vec<String>> {
+    let pins = pins::list()?;
+    let mut warnings = support::ended(&pins, &image.kubernetes, &command::utc_time("%F")?);
+    let file = image.directory.join(format!("{}.cdx.json", image.name));
+    let materials = fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let materials = serde_json::from_slice(&materials)
+        .with_context(|| format!("{} is damaged", file.display()))?;
+    warnings.extend(support::outdated_runtime(&pins, &materials));
+    Ok(warnings)
 }
 
 fn pack(work: &Path, output: &Path, progress: &Progress) -> Result<()> {

@@ -12,13 +12,13 @@ use crate::shipped::{Origin, Program, cyclonedx, debian::Package};
 /// Returns a new build ID: the time in UTC, and the origin of the program that is furthest from
 /// upstream's release.
 pub fn build_id(programs: &[Program]) -> Result<String> {
-    let time = command::output(Command::new("date").args(["-u", "+%Y%m%d-%H%M%S"]))?;
+    let time = command::utc_time("%Y%m%d-%H%M%S")?;
     let origin = programs
         .iter()
         .map(|program| program.origin)
         .max()
         .unwrap_or(Origin::Unverified);
-    Ok(format!("{}-{}", time.trim(), origin.label()))
+    Ok(format!("{time}-{}", origin.label()))
 }
 
 /// Everything in an image.

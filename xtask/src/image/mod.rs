@@ -29,7 +29,7 @@ pub type Definition = (&'static str, &'static str);
 pub const NODE_IMAGE: Definition = ("infra-dcs/image", "basalt-node");
 
 /// Programs and files that every build needs, and their Debian packages.
-const TOOLS: &[(&str, &str)] = &[
+pub const TOOLS: &[(&str, &str)] = &[
     debian::KEYRING,
     ("mmdebstrap", "mmdebstrap"),
     ("python3", "python3"),

@@ -24,7 +24,7 @@ const TEST_PROGRAMS: [&str; 2] = ["basalt-demo", "basalt-dcs-simulator"];
 
 /// Files that keep the paths that they have in the checkout. The demo reads the manifests and the
 /// version of Kubernetes. The lists of modules and crates state what the programs contain.
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "LICENSE",
     "Cargo.lock",
     "e2e/environment/manifests/published",
@@ -32,6 +32,7 @@ const FILES: [&str; 7] = [
     "e2e/toolchain/etcd/go.mod",
     "e2e/toolchain/kubernetes/go.mod",
     "examples/basic.yaml",
+    "infra-dcs/templates/basalt-v1.yaml",
 ];
 
 /// Builds the Go programs that are not in the cache, and returns a directory with all of them.

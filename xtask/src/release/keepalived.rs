@@ -23,6 +23,14 @@ use crate::shipped::{
 
 /// Name and number of Debian's release.
 const DEBIAN: (&str, &str) = ("bookworm", "12");
+
+/// Programs and files that the build needs, and their Debian packages.
+pub const TOOLS: &[(&str, &str)] = &[
+    ("mmdebstrap", "mmdebstrap"),
+    ("dpkg-deb", "dpkg"),
+    ("readelf", "binutils"),
+    debian::KEYRING,
+];
 /// `base-files` has the texts of the common licenses.
 const PACKAGES: &str = "keepalived,curl,dash,base-files";
 const PROGRAMS: [&str; 3] = ["usr/sbin/keepalived", "usr/bin/curl", "bin/sh"];
@@ -37,13 +45,7 @@ pub fn write(
     progress: &Progress,
 ) -> Result<()> {
     debian::warn_without_security_updates(mirror, DEBIAN.0, progress);
-    let tools = [
-        ("mmdebstrap", "mmdebstrap"),
-        ("dpkg-deb", "dpkg"),
-        ("readelf", "binutils"),
-        debian::KEYRING,
-    ];
-    packages::require(&tools, progress).context(
+    packages::require(TOOLS, progress).context(
         "cannot build the image of the internal load balancer; --without-load-balancer leaves it \
          out",
     )?;

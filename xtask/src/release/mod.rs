@@ -7,7 +7,7 @@ mod demo;
 mod etcd;
 mod host;
 mod images;
-mod keepalived;
+pub mod keepalived;
 mod layout;
 mod materials;
 mod options;

@@ -1,149 +1,226 @@
-//! `cargo xtask test --all`: runs each test that has no result yet, and prints all results.
+//! `cargo xtask test --all`: runs the rows that have no current result, and prints all results.
 
-use std::{env, fs, process::ExitCode};
+use std::{env, process::ExitCode, time::Duration};
 
-use anyhow::{Context, Result, bail, ensure};
-use clap::ValueEnum;
-use xtask::{
-    command::{self, git},
-    fleet::name,
-    paths,
-    progress::Progress,
-    results::{CHECK_OF_RIGHTS, CONFORMANCE_FOCUS},
-};
+use anyhow::{Result, ensure};
+use xtask::{fleet::name, progress::Progress, results::CONFORMANCE_FOCUS};
 
 use super::{
-    journal::{Journal, state_of_code},
-    options::{Options, Tier},
+    host_programs,
+    journal::{Journal, Line, line_of},
+    options::Options,
     preparation,
     programs::TestPrograms,
-    run_tier, simulation,
+    rows::{Kind, Row},
+    run_tier,
+    scope::Scope,
     tally::Tally,
-    tiers::{OTHER_TESTS, Tiers},
-    whole_commands,
+    tiers::Tiers,
 };
-use crate::{Guests, environment::Prepared};
 
-/// Runs the tiers one after another, so that no scenario fails because another tier takes the CPU.
+/// A row with its last result.
+struct Standing<'a> {
+    row: &'a Row,
+    last: Option<Line>,
+    is_current: bool,
+}
+
+impl Standing<'_> {
+    /// Returns the result that counts. Without one, the row has to run.
+    fn result(&self, keeps_older: bool) -> Option<&Line> {
+        let last = self.last.as_ref();
+        last.filter(|line| self.is_current || keeps_older && line.passed)
+    }
+
+    /// Returns whether the row would end within a time, if it took as long as before.
+    fn fits(&self, remaining: Duration) -> bool {
+        let seconds = self.last.as_ref().map_or(0, |line| line.seconds);
+        Duration::from_secs(seconds) < remaining
+    }
+}
+
+/// Runs one tier at a time, so that no scenario fails because another tier takes the CPU.
 pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
     ensure!(
         env::var_os(CONFORMANCE_FOCUS).is_none(),
         "unset {CONFORMANCE_FOCUS}, or use --soak: --all records only whole scenarios"
     );
-    let state = state_of_code()?;
-    let directory = paths::target().join("test-results");
-    let open = || Journal::open(&directory, &state, options.keep_older);
-    let journal = open()?;
+    let journal = Journal::open()?;
     progress.line(format!("The results go to {}.", journal.file.display()));
-    let results = journal.file.clone();
-    let tiers = Tiers {
+    let due = due(standings(&journal)?, options);
+    let scope_of = |due: &[Standing<'_>]| {
+        let rows = due.iter().map(|standing| standing.row.clone());
+        Scope::of_rows(options, rows.collect())
+    };
+    let whole = scope_of(&due)?;
+    host_programs::provide(&whole, progress)?;
+    let mut tiers = Tiers {
         options,
-        prepared: preparation::prepare(options, progress)?,
+        prepared: preparation::prepare(&whole, progress)?,
+        scope: whole,
         programs: TestPrograms::default(),
-        journal: Some(journal),
+        journal: Some(&journal),
         progress,
     };
     let mut total = Tally::default();
-    for &tier in Tier::value_variants()
-        .iter()
-        .filter(|tier| options.wants(**tier))
-    {
-        tiers.provide_needs(tier)?;
-        total += run_tier(&tiers, tier).tally;
-        let now = state_of_code()?;
-        if now != state {
-            if results.exists() {
-                fs::rename(&results, directory.join(format!("{state}-{now}.jsonl")))?;
+    if let Some(minutes) = options.minutes {
+        let limit = Duration::from_secs(u64::from(minutes) * 60);
+        for standing in due.chunks(1) {
+            if standing[0].fits(limit.saturating_sub(progress.elapsed())) {
+                tiers.scope = scope_of(standing)?;
+                total += run_scope(&tiers)?;
             }
-            bail!("files have changed during the run, so its results count only with --keep-older");
         }
+    } else {
+        total = run_scope(&tiers)?;
     }
     for line in total.skips.iter().chain(&total.failures) {
         progress.notice(line.lines().next().unwrap_or_default());
     }
-    let have_passed = print_table(&open()?, tiers.prepared()?, progress)?;
-    Ok(if have_passed && total.failed == 0 {
-        ExitCode::SUCCESS
-    } else {
+    // Files can have changed meanwhile.
+    let table = print_table(&standings(&Journal::open()?)?, options, progress);
+    let is_incomplete = table.skipped > 0 && options.minutes.is_none();
+    Ok(if table.failed + total.failed > 0 || is_incomplete {
         ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
     })
 }
 
-/// Prints a row for each test, whatever the options select. Returns whether all have passed.
-fn print_table(journal: &Journal, prepared: &Prepared, progress: &Progress) -> Result<bool> {
-    let commits = git(&paths::workspace(), &["log", "--format=%T %h"])?;
+fn run_scope(tiers: &Tiers<'_>) -> Result<Tally> {
+    let mut total = Tally::default();
+    for &tier in &tiers.scope.tiers {
+        tiers.provide_needs(tier)?;
+        total += run_tier(tiers, tier).tally;
+    }
+    Ok(total)
+}
+
+fn standings(journal: &Journal) -> Result<Vec<Standing<'_>>> {
+    let lines = journal.read()?;
+    let standings = journal.rows.iter().map(|row| {
+        let last = line_of(&lines, row);
+        Standing {
+            row,
+            is_current: last.is_some_and(|line| journal.is_current(row, line)),
+            last: last.cloned(),
+        }
+    });
+    Ok(standings.collect())
+}
+
+/// Returns the rows to run: first those that have never run, and then by the age of their result.
+fn due<'a>(mut standings: Vec<Standing<'a>>, options: &Options) -> Vec<Standing<'a>> {
+    let repeats = options.filter.is_some() && options.minutes.is_none();
+    standings.retain(|standing| {
+        let Row { tier, name, kind } = standing.row;
+        let is_selected = options.wants(*tier) && options.matches(name) && *kind != Kind::Rights;
+        is_selected && (repeats || standing.result(options.keep_older).is_none())
+    });
+    standings.sort_by_key(|standing| standing.last.as_ref().map(|line| line.date.clone()));
+    standings
+}
+
+/// Prints each row, whatever the options select. Rows without a result count as skipped.
+fn print_table(standings: &[Standing<'_>], options: &Options, progress: &Progress) -> Tally {
     let print = |[tier, result, time, code, test]: [&str; 5]| {
-        progress.notice(format!("{tier:<12}{result:<8}{time:>7}  {code:<13}{test}"));
+        progress.notice(format!("{tier:<12}{result:<8}{time:>7}  {code:<16}{test}"));
     };
     print(["TIER", "RESULT", "TIME", "CODE", "TEST"]);
     let mut tally = Tally::default();
     let mut older = 0;
-    for &tier in Tier::value_variants() {
-        let mut tests = tests_of(tier, prepared)?;
-        // Only some runs can check the rights, and CI always does.
-        if journal.get(&name(tier), CHECK_OF_RIGHTS).is_some() {
-            tests.push(CHECK_OF_RIGHTS.to_owned());
-        }
-        for test in tests {
-            let tier = name(tier);
-            let Some(entry) = journal.get(&tier, &test) else {
-                print([&tier, "not run", "", "", &test]);
+    for standing in standings {
+        let tier = name(standing.row.tier);
+        let test = &standing.row.name;
+        let Some(line) = standing.result(options.keep_older) else {
+            // Only some runs can check the rights, and CI always does.
+            if standing.row.kind != Kind::Rights {
+                print([&tier, "not run", "", "", test]);
                 tally.skipped += 1;
-                continue;
-            };
-            let mut code = "current";
-            if entry.state != journal.state {
-                let commit = commits
-                    .lines()
-                    .find_map(|line| line.strip_prefix(&entry.state));
-                code = commit.unwrap_or("uncommitted").trim();
-                older += 1;
             }
-            let result = if entry.outcome.passed {
-                tally.passed += 1;
-                "passed"
-            } else {
-                tally.failed += 1;
-                "FAILED"
-            };
-            print([
-                &tier,
-                result,
-                &format!("{} s", entry.outcome.seconds),
-                code,
-                &test,
-            ]);
-        }
+            continue;
+        };
+        let code = if standing.is_current {
+            "current"
+        } else {
+            older += 1;
+            &line.commit
+        };
+        let result = if line.passed {
+            tally.passed += 1;
+            "passed"
+        } else {
+            tally.failed += 1;
+            "FAILED"
+        };
+        print([&tier, result, &format!("{} s", line.seconds), code, test]);
     }
     if older > 0 {
         progress.notice(format!("{older} results are from older code"));
     }
-    let Tally {
-        passed,
-        failed,
-        skipped,
-        ..
-    } = tally;
     progress.notice(format!(
-        "{passed} passed, {failed} failed, {skipped} skipped"
+        "{} passed, {} failed, {} skipped",
+        tally.passed, tally.failed, tally.skipped
     ));
-    Ok(failed + skipped == 0)
+    tally
 }
 
-fn tests_of(tier: Tier, prepared: &Prepared) -> Result<Vec<String>> {
-    let scenarios = |guests: Guests| -> Result<Vec<String>> {
-        let listed = command::output(prepared.e2e().args(["names", &name(guests)]))?;
-        serde_json::from_str(&listed).context("cannot list the scenarios")
-    };
-    Ok(match tier {
-        Tier::Lint | Tier::Unit | Tier::Api => vec![OTHER_TESTS.to_owned()],
-        Tier::Simulation => simulation::parts().map(|(_, test)| test).collect(),
-        Tier::E2e => scenarios(Guests::Memory)?,
-        Tier::Node => {
-            let mut tests = scenarios(Guests::Sandbox)?;
-            tests.extend(whole_commands::SCENARIOS.map(|scenario| scenario.name.to_owned()));
-            tests.push(OTHER_TESTS.to_owned());
-            tests
-        }
-    })
+#[cfg(test)]
+mod tests {
+    use xtask::{command::parse_options, tier::Tier};
+
+    use super::*;
+
+    fn rows() -> [Row; 5] {
+        ["current", "recent", "failed", "old", "new"].map(|name| Row {
+            tier: Tier::E2e,
+            name: name.to_owned(),
+            kind: Kind::Scenario(Vec::new()),
+        })
+    }
+
+    fn standings(rows: &[Row]) -> Vec<Standing<'_>> {
+        let dates = [Some("01"), Some("04"), Some("03"), Some("02"), None];
+        let standings = rows.iter().zip(dates).map(|(row, date)| Standing {
+            row,
+            is_current: row.name == "current",
+            last: date.map(|day| Line {
+                tier: row.tier,
+                name: row.name.clone(),
+                passed: row.name != "failed",
+                commit: String::new(),
+                date: format!("2030-01-{day}T00:00Z"),
+                seconds: 600,
+                sources: String::new(),
+            }),
+        });
+        standings.collect()
+    }
+
+    #[test]
+    fn begins_with_what_has_gone_longest_without_a_current_result() {
+        let rows = rows();
+        let due = |arguments: &[&str]| {
+            let options = parse_options(&[&["--all"], arguments].concat()).unwrap();
+            let due = due(standings(&rows), &options).into_iter();
+            let names: Vec<_> = due.map(|standing| standing.row.name.as_str()).collect();
+            names.join(" ")
+        };
+        assert_eq!(due(&["--minutes=5"]), "new old failed recent");
+        assert_eq!(due(&["--keep-older"]), "new failed");
+        assert_eq!(due(&["--filter=ent"]), "current recent");
+        assert_eq!(due(&["--filter=ent", "--minutes=5"]), "recent");
+        assert_eq!(due(&["--tier=node"]), "");
+    }
+
+    #[test]
+    fn starts_no_row_that_would_end_too_late() {
+        let rows = rows();
+        let standings = standings(&rows);
+        let fitting = |seconds| {
+            let remaining = Duration::from_secs(seconds);
+            standings.iter().filter(|row| row.fits(remaining)).count()
+        };
+        assert_eq!([0, 599, 601].map(fitting), [0, 1, 5]);
+    }
 }

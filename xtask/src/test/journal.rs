@@ -1,146 +1,243 @@
-//! The results that `--all` keeps for each state of the code.
+//! The last result of each row of `--all`, in a file of the repository.
 
 use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
+    env,
+    fs::{self, File},
+    path::PathBuf,
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
 use xtask::{
-    command, paths,
-    results::{self, Outcome},
+    command::{self, git},
+    paths,
+    results::Outcome,
+    tier::Tier,
 };
 
-/// The results of this state of the code, and of earlier ones.
-pub struct Journal {
-    /// The file for the results of this state.
-    pub file: PathBuf,
-    /// The state, as [`state_of_code`] names it.
-    pub state: String,
-    /// Whether a pass of another state counts.
-    keeps_older: bool,
-    /// By tier and name.
-    entries: BTreeMap<(String, String), Entry>,
+use super::{
+    rows::{self, Row},
+    sources::{RESULTS, Sources},
+};
+use crate::version::DIRTY;
+
+/// Variable that names the file, for a run in a copy of the checkout.
+const FILE_VARIABLE: &str = "BASALT_TEST_RESULTS";
+
+/// Stands for the digest of sources that have changed during a run. No sources have it.
+const MIXED: &str = "changed meanwhile";
+
+/// A line of the file.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Line {
+    pub tier: Tier,
+    pub name: String,
+    pub passed: bool,
+    pub commit: String,
+    /// When the row has ended, in UTC. These texts sort as their times do.
+    pub date: String,
+    pub seconds: u64,
+    /// The digest of the files that the row has used.
+    pub sources: String,
 }
 
-/// What is known about one test: the result of this state, or else that of the last state that ran
-/// it.
-pub struct Entry {
-    /// The first failure of that state. Only without any failure is it a pass.
-    pub outcome: Outcome,
-    pub state: String,
+/// The file, and the sources with which a run has begun.
+pub struct Journal {
+    pub file: PathBuf,
+    pub rows: Vec<Row>,
+    sources: Sources,
+    commit: String,
 }
 
 impl Journal {
-    /// Reads the results in a directory, which has a file for each state.
-    pub fn open(directory: &Path, state: &str, keeps_older: bool) -> Result<Self> {
-        fs::create_dir_all(directory)?;
-        let own = directory.join(format!("{state}.jsonl"));
-        let mut files = Vec::new();
-        for file in fs::read_dir(directory)? {
-            files.push(file?.path());
-        }
-        files.retain(|file| {
-            file.extension()
-                .is_some_and(|extension| extension == "jsonl")
-        });
-        files.sort_by_cached_key(|file| {
-            let modified = file.metadata().and_then(|metadata| metadata.modified());
-            (*file == own, modified.ok())
-        });
-        let mut entries: BTreeMap<_, Entry> = BTreeMap::new();
-        for file in files {
-            let state = file.file_stem().unwrap_or_default().display().to_string();
-            for outcome in results::read(&file)? {
-                let key = (outcome.tier.clone(), outcome.name.clone());
-                let has_failed = |entry: &Entry| entry.state == state && !entry.outcome.passed;
-                if !entries.get(&key).is_some_and(has_failed) {
-                    entries.insert(
-                        key,
-                        Entry {
-                            outcome,
-                            state: state.clone(),
-                        },
-                    );
-                }
-            }
+    /// Opens the journal of the workspace.
+    pub fn open() -> Result<Self> {
+        let checkout = paths::workspace();
+        let sources = Sources::now()?;
+        let mut commit = git(&checkout, &["rev-parse", "--short=8", "HEAD"])?;
+        if sources.differ_from(&Sources::of("HEAD")?) {
+            commit.push_str(DIRTY);
         }
         Ok(Self {
-            file: own,
-            state: state.to_owned(),
-            keeps_older,
-            entries,
+            file: env::var_os(FILE_VARIABLE).map_or(checkout.join(RESULTS), PathBuf::from),
+            rows: rows::list()?,
+            sources,
+            commit,
         })
     }
 
-    /// Returns the result that counts for a test. Without one, the test has to run.
-    pub fn get(&self, tier: &str, name: &str) -> Option<&Entry> {
-        let entry = self.entries.get(&(tier.to_owned(), name.to_owned()));
-        entry.filter(|entry| entry.state == self.state || self.keeps_older && entry.outcome.passed)
+    /// Returns the lines of the file.
+    pub fn read(&self) -> Result<Vec<Line>> {
+        let file = self.file.display();
+        let text = fs::read_to_string(&self.file).with_context(|| format!("cannot read {file}"))?;
+        let lines = text.lines().zip(1..);
+        lines
+            .filter(|(line, _)| !line.trim().is_empty())
+            .map(|(line, number)| {
+                serde_json::from_str(line).with_context(|| {
+                    format!("line {number} of {file} is damaged; take the file from a commit")
+                })
+            })
+            .collect()
     }
 
-    /// Returns the names of the tests of a tier that have a result.
-    pub fn finished(&self, tier: &str) -> Vec<&str> {
-        let of_tier = self.entries.keys().filter(|(of, _)| of == tier);
-        let names = of_tier.map(|(_, name)| name.as_str());
-        names
-            .filter(|name| self.get(tier, name).is_some())
-            .collect()
+    /// Returns whether the sources of a result are unchanged. The line does not say whether its
+    /// scenario has read the manual, but only the right answer gives its digest.
+    pub fn is_current(&self, row: &Row, line: &Line) -> bool {
+        [false, true]
+            .into_iter()
+            .any(|has_read_manual| self.sources.digest(row, has_read_manual) == line.sources)
+    }
+
+    /// Writes a result at once, so that an interrupted run loses only the rows in progress.
+    pub fn record(&self, outcome: &Outcome) -> Result<()> {
+        let write = || {
+            // Scenarios end at the same time, and the file itself is replaced.
+            let directory = File::open(self.file.with_file_name("."))?;
+            directory.lock()?;
+            let date = command::utc_time("%FT%RZ")?;
+            let lines = self.with(self.read()?, outcome, &Sources::now()?, date)?;
+            let mut text = String::new();
+            for line in lines {
+                text.extend([serde_json::to_string(&line)?, "\n".to_owned()]);
+            }
+            let unfinished = self.file.with_extension("jsonl.new");
+            fs::write(&unfinished, text)?;
+            File::open(&unfinished)?.sync_all()?;
+            anyhow::Ok(fs::rename(unfinished, &self.file)?)
+        };
+        write().with_context(|| format!("cannot write {}", self.file.display()))
+    }
+
+    /// Returns the lines after a row has ended, in the order of the rows that still exist.
+    fn with(
+        &self,
+        mut lines: Vec<Line>,
+        outcome: &Outcome,
+        now: &Sources,
+        date: String,
+    ) -> Result<Vec<Line>> {
+        let mut rows = self.rows.iter();
+        let row = rows
+            .find(|row| row.is(outcome.tier, &outcome.name))
+            .with_context(|| format!("{:?} is not listed; run `cargo xtask gen`", outcome.name))?;
+        let mut sources = self.sources.digest(row, outcome.has_read_manual);
+        if sources != now.digest(row, outcome.has_read_manual) {
+            MIXED.clone_into(&mut sources);
+        }
+        // A test that fails only sometimes has found a fault.
+        let keeps_failure = line_of(&lines, row)
+            .is_some_and(|line| outcome.passed && !line.passed && self.is_current(row, line));
+        if !keeps_failure {
+            lines.retain(|line| !row.is(line.tier, &line.name));
+            lines.push(Line {
+                tier: outcome.tier,
+                name: outcome.name.clone(),
+                passed: outcome.passed,
+                commit: self.commit.clone(),
+                date,
+                seconds: outcome.seconds,
+                sources,
+            });
+        }
+        let ordered = self.rows.iter().filter_map(|row| line_of(&lines, row));
+        Ok(ordered.cloned().collect())
     }
 }
 
-/// Returns the git tree of the working directory with all changes, so that a later commit of the
-/// same files has the same state.
-pub fn state_of_code() -> Result<String> {
-    let scratch = tempfile::tempdir()?;
-    let git = |arguments: &[&str]| {
-        let mut git = Command::new("git");
-        git.env("GIT_INDEX_FILE", scratch.path().join("index"));
-        command::output(git.current_dir(paths::workspace()).args(arguments))
-    };
-    git(&["read-tree", "HEAD"])?;
-    git(&["add", "--all"])?;
-    Ok(git(&["write-tree"])?.trim().to_owned())
+/// Returns the result of a row. After a merge, the file can have two, of which the later counts.
+pub fn line_of<'a>(lines: &'a [Line], row: &Row) -> Option<&'a Line> {
+    let own = lines.iter().filter(|line| row.is(line.tier, &line.name));
+    own.max_by_key(|line| &line.date)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test::sources::tests::edited;
+
+    const CODE: &str = "common/manager/src/lib.rs";
+
+    fn journal_after_edit(path: &str) -> Journal {
+        Journal {
+            file: PathBuf::new(),
+            rows: rows::list().unwrap(),
+            sources: edited(path),
+            commit: "a".to_owned(),
+        }
+    }
+
+    fn outcome(row: &Row, passed: bool) -> Outcome {
+        Outcome {
+            tier: row.tier,
+            name: row.name.clone(),
+            passed,
+            seconds: 1,
+            has_read_manual: false,
+        }
+    }
+
+    fn add(journal: &Journal, lines: Vec<Line>, passed: bool) -> Vec<Line> {
+        let outcome = outcome(&journal.rows[0], passed);
+        let added = journal.with(lines, &outcome, &journal.sources, String::new());
+        added.unwrap()
+    }
 
     #[test]
-    fn a_failure_lasts_until_the_code_changes() {
-        let directory = tempfile::tempdir().unwrap();
-        let open =
-            |state, keeps_older| Journal::open(directory.path(), state, keeps_older).unwrap();
-        let add = |state, name: &str, passed| {
-            let outcome = Outcome {
-                tier: "e2e".to_owned(),
-                name: name.to_owned(),
-                passed,
-                seconds: 1,
-            };
-            outcome.append_to(&open(state, false).file).unwrap();
-        };
-        let has_passed = |state| {
-            open(state, true)
-                .get("e2e", "flaky")
-                .unwrap()
-                .outcome
-                .passed
-        };
-        add("first", "sound", true);
-        for passed in [true, false, true] {
-            add("first", "flaky", passed);
-        }
-        assert_eq!(open("first", false).finished("e2e"), ["flaky", "sound"]);
-        assert!(open("first", false).finished("node").is_empty());
+    fn a_failure_lasts_until_the_sources_change() {
+        let first = journal_after_edit("backup/CHANGELOG.md");
+        let failed = add(&first, add(&first, Vec::new(), true), false);
+        assert_eq!(failed.len(), 1);
+        assert!(!failed[0].passed);
 
-        assert!(open("second", false).finished("e2e").is_empty());
-        assert_eq!(open("second", true).finished("e2e"), ["sound"]);
-        add("second", "flaky", true);
-        assert!(has_passed("second"));
-        assert!(!has_passed("first"));
+        let described = journal_after_edit("installer/CHANGELOG.md");
+        assert!(described.is_current(&first.rows[0], &failed[0]));
+        assert_eq!(add(&described, failed.clone(), true), failed);
+
+        let corrected = journal_after_edit(CODE);
+        assert!(!corrected.is_current(&first.rows[0], &failed[0]));
+        assert!(add(&corrected, failed, true)[0].passed);
+    }
+
+    #[test]
+    fn an_edit_during_the_run_leaves_no_current_result() {
+        let journal = journal_after_edit("backup/CHANGELOG.md");
+        let row = &journal.rows[0];
+        let lines = journal.with(
+            Vec::new(),
+            &outcome(row, true),
+            &edited(CODE),
+            String::new(),
+        );
+        let line = &lines.unwrap()[0];
+        assert!(!journal.is_current(row, line));
+        assert!(!journal_after_edit(CODE).is_current(row, line));
+    }
+
+    #[test]
+    fn the_file_keeps_one_line_for_each_row_that_exists() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut journal = journal_after_edit(CODE);
+        journal.file = directory.path().join(RESULTS);
+        fs::write(&journal.file, "").unwrap();
+        let record = |journal: &Journal, index: usize| {
+            journal
+                .record(&outcome(&journal.rows[index], true))
+                .unwrap();
+        };
+        std::thread::scope(|scope| {
+            for index in [2, 1, 0, 2] {
+                let journal = &journal;
+                scope.spawn(move || record(journal, index));
+            }
+        });
+        journal.rows.remove(1);
+        record(&journal, 0);
+        let lines = journal.read().unwrap();
+        let tiers: Vec<_> = lines.iter().map(|line| line.tier).collect();
+        assert_eq!(tiers, [Tier::Lint, Tier::Simulation]);
+
+        fs::write(&journal.file, "\n<<<<<<< HEAD\n").unwrap();
+        assert!(journal.read().unwrap_err().to_string().contains("line 2"));
     }
 }

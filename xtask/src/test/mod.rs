@@ -7,6 +7,7 @@
 mod all;
 mod artifact;
 mod clippy;
+mod host_programs;
 mod journal;
 mod lint;
 mod options;
@@ -14,7 +15,10 @@ mod preparation;
 mod programs;
 mod proxies;
 mod release;
+mod rows;
+mod scope;
 mod simulation;
+mod sources;
 mod summary;
 mod tally;
 mod tiers;
@@ -29,13 +33,12 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use clap::ValueEnum;
-use xtask::{fleet::name, paths, progress::Progress};
+use xtask::{fleet::name, paths, progress::Progress, tier::Tier};
 
 pub use self::options::Options;
 use self::{
-    options::Tier,
     programs::TestPrograms,
+    scope::Scope,
     summary::{Summary, TierResult},
     tiers::Tiers,
 };
@@ -63,15 +66,9 @@ pub fn run(options: &Options, progress: Progress) -> Result<ExitCode> {
 /// Describes the tiers that have not ended, and what runs now.
 fn status(options: &Options, progress: &Progress) -> String {
     let finished = progress.finished();
-    let is_open = |tier: &Tier| {
-        options.wants(*tier) && !finished.iter().any(|stage| stage.name == stage_name(*tier))
-    };
-    let open: Vec<_> = Tier::value_variants()
-        .iter()
-        .copied()
-        .filter(is_open)
-        .map(name)
-        .collect();
+    let is_open = |tier: &Tier| !finished.iter().any(|stage| stage.name == stage_name(*tier));
+    let tiers = options.tiers().into_iter();
+    let open: Vec<_> = tiers.filter(is_open).map(name).collect();
     format!(
         "remaining: {}; running: {}",
         open.join(", "),
@@ -85,7 +82,9 @@ fn stage_name(tier: Tier) -> String {
 
 fn run_tiers(options: &Options, progress: &Progress) -> Result<Summary> {
     let is_quick = !options.has_slow_part();
-    let prepared = preparation::prepare(options, progress)?;
+    let scope = Scope::of_options(options)?;
+    host_programs::provide(&scope, progress)?;
+    let prepared = preparation::prepare(&scope, progress)?;
     let programs = if options.wants(Tier::Unit) {
         TestPrograms::build_all(progress)?
     } else {
@@ -93,6 +92,7 @@ fn run_tiers(options: &Options, progress: &Progress) -> Result<Summary> {
     };
     let tiers = Tiers {
         options,
+        scope,
         prepared,
         programs,
         journal: None,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum, builder::FalseyValueParser};
-use xtask::toolchain;
+use xtask::{scenarios::Choice, tier::Tier, toolchain};
 
 /// Options of `cargo xtask test`.
 #[derive(Args)]
@@ -26,13 +26,17 @@ pub struct Options {
     #[arg(long, default_value_if("all", "true", "true"))]
     pub soak: bool,
     /// Run everything that a release needs, with --soak, and end with a table of all scenarios.
-    /// Results are kept for each state of the code, so an interrupted run continues. With --filter,
-    /// the matching rows of that table run again
+    /// Results go to test-results.jsonl, and a row runs only if its sources have changed since. With
+    /// --filter, the matching rows run again
     #[arg(long, conflicts_with_all = ["quick", "except_quick", "record"])]
     pub all: bool,
     /// With --all, do not repeat what has passed with older code. The table names that commit
     #[arg(long, requires = "all")]
     pub keep_older: bool,
+    /// With --all, begin with the rows that have gone longest without a current result, and start
+    /// none that would end after this many minutes. A row that has begun is never stopped
+    #[arg(long, requires = "all", value_parser = clap::value_parser!(u32).range(1..))]
+    pub minutes: Option<u32>,
     /// Run only one of the short scenarios of --soak, and a third of the simulation. Consecutive
     /// numbers select them in turn
     #[arg(long, value_name = "NUMBER")]
@@ -95,32 +99,23 @@ impl Options {
         self.filter.iter().flat_map(|filter| ["--filter", filter])
     }
 
-    /// Returns the arguments that select the scenarios.
-    pub fn scenario_arguments(&self) -> impl Iterator<Item = String> {
-        self.filter_arguments()
-            .chain(self.soak.then_some("--soak"))
-            .chain(self.quick.then_some("--quick"))
-            .chain(self.except_quick.then_some("--except-quick"))
-            .map(str::to_owned)
-            .chain(self.turn.map(|turn| format!("--turn={turn}")))
+    /// Returns the tiers of which any test runs.
+    pub fn tiers(&self) -> Vec<Tier> {
+        let all = Tier::value_variants().iter().copied();
+        all.filter(|tier| self.wants(*tier)).collect()
     }
-}
 
-/// A group of tests with the same needs.
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Tier {
-    /// Formatting, clippy, generated files, dependencies, the book and examples in comments
-    Lint,
-    /// Unit tests, property tests and snapshots. Servers run in the test's own process
-    Unit,
-    /// Controllers in simulated environments with injected faults
-    Simulation,
-    /// CRDs, webhooks and RBAC with a real etcd and API server
-    Api,
-    /// All components with memory guests
-    E2e,
-    /// All components with sandbox guests. Requires root
-    Node,
+    /// Returns which scenarios the options select.
+    pub fn choice(&self) -> Choice {
+        Choice {
+            filter: self.filter.clone(),
+            quick: self.quick,
+            except_quick: self.except_quick,
+            soak: self.soak,
+            turn: self.turn,
+            except: Vec::new(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,35 +1,27 @@
-//! Installs and builds what the tiers and their scenarios need.
+//! Builds what the tiers and their scenarios need.
+
+use std::collections::BTreeSet;
 
 use anyhow::Result;
-use clap::ValueEnum;
 use xtask::{
-    command,
-    fleet::name,
     needs::Need,
-    packages,
     progress::Progress,
     releases,
+    tier::Tier,
     toolchain::{self, Needs, Nodes, etcd, neighbours},
 };
 
-use super::{
-    options::{Options, Tier},
-    release,
-};
+use super::{release, scope::Scope};
 use crate::{
-    Guests,
     environment::{self, Prepared},
     image, qemu,
 };
 
-/// Installs packages, and builds the programs that several tiers run. Tiers that run at the same
-/// time must not do that themselves.
-pub fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared>> {
-    if options.wants(Tier::Lint) || options.wants(Tier::Node) {
-        packages::ensure_for_test("shellcheck", progress)?;
-    }
-    let problem = options
-        .wants(Tier::Node)
+/// Builds the programs that several tiers run. Tiers that run at the same time must not do that
+/// themselves.
+pub fn prepare(scope: &Scope<'_>, progress: &Progress) -> Result<Option<Prepared>> {
+    let problem = scope
+        .has_tier(Tier::Node)
         .then(environment::sandbox_problem)
         .flatten();
     if let Some(problem) = &problem {
@@ -37,50 +29,48 @@ pub fn prepare(options: &Options, progress: &Progress) -> Result<Option<Prepared
             "Sandbox guests cannot run on this host: {problem}. The tier node is skipped."
         ));
     }
-    let sandboxes = options.wants(Tier::Node) && problem.is_none();
-    if !sandboxes && !options.all && !options.wants(Tier::Api) && !options.wants(Tier::E2e) {
+    let sandboxes = scope.has_tier(Tier::Node) && problem.is_none();
+    if !sandboxes && !scope.has_tier(Tier::Api) && !scope.has_tier(Tier::E2e) {
         return Ok(None);
     }
-    let needs = if options.has_slow_part() {
+    let needs = if scope.options.has_slow_part() {
         Needs {
             nodes: Nodes::Complete,
-            upstream: options.wants(Tier::E2e),
+            upstream: scope.has_tier(Tier::E2e),
         }
     } else {
         Needs::default()
     };
-    let prepared = environment::prepare(options.assets.as_deref(), needs, sandboxes, progress)?;
+    let assets = scope.options.assets.as_deref();
+    let prepared = environment::prepare(assets, needs, sandboxes, progress)?;
     Ok(Some(prepared))
 }
 
-/// Installs and builds what the selected scenarios need. Some builds take many minutes.
+/// Builds what the scenarios of a tier need, unless they are skipped. Some builds take many
+/// minutes.
 pub fn provide_needs(
-    guests: Guests,
+    tier: Tier,
+    scope: &Scope<'_>,
     prepared: &Prepared,
-    selection: &[String],
-    options: &Options,
     progress: &Progress,
 ) -> Result<()> {
-    let mut list = prepared.e2e();
-    list.args(["run", "--needs", "--guests", &name(guests)])
-        .args(selection);
-    let listed = command::output(&mut list)?;
-    let is_needed = |need: &Need| listed.lines().any(|line| line == name(*need));
-    if guests == Guests::Sandbox {
-        let next = is_needed(&Need::NextKubernetes).then(|| toolchain::next_kubernetes(progress));
-        prepared.build_images(next.transpose()?.as_deref(), progress)?;
+    let options = scope.options;
+    let mut running = scope.scenarios(tier);
+    running.retain(|listed| listed.missing_program().is_none());
+    let needs: BTreeSet<_> = running.iter().flat_map(|listed| &listed.needs).collect();
+    if tier == Tier::Node {
+        let previous = needs
+            .contains(&Need::PreviousKubernetes)
+            .then(|| toolchain::previous_kubernetes(progress));
+        prepared.build_images(previous.transpose()?.as_deref(), progress)?;
     }
-    for need in Need::value_variants().iter().copied().filter(is_needed) {
+    for need in needs {
         match need {
-            Need::Jq => packages::ensure_for_test("jq", progress)?,
             Need::ArgoCd => _ = neighbours::program(&neighbours::ARGO_CD, progress)?,
             Need::Operator => _ = neighbours::program(&neighbours::OPERATOR, progress)?,
             Need::StateMetrics => _ = neighbours::program(&neighbours::STATE_METRICS, progress)?,
             Need::Servers => _ = xtask::unpacked::server("usr/bin/prometheus", progress)?,
-            Need::Registry => {
-                packages::ensure_for_test("skopeo", progress)?;
-                xtask::unpacked::registry(progress)?;
-            }
+            Need::Registry => _ = xtask::unpacked::registry(progress)?,
             Need::NfsServer => _ = xtask::unpacked::nfs_server(progress)?,
             Need::Flux => _ = toolchain::flux(progress)?,
             Need::AddOns => crate::add_ons::prepare(prepared, progress)?,
@@ -88,7 +78,6 @@ pub fn provide_needs(
             Need::InMemoryProvider => _ = toolchain::cluster_api::in_memory_provider(progress)?,
             Need::ClusterApiSpecs => _ = toolchain::cluster_api::specs(progress)?,
             Need::Backup => {
-                packages::ensure_for_test("age", progress)?;
                 environment::build_backup(progress)?;
                 etcd::directory(etcd::PINNED, progress)?;
             }
@@ -103,7 +92,7 @@ pub fn provide_needs(
             Need::Arm64 => release::build_for_arm64(progress)?,
             Need::Release if options.debug_release => release::build_debug(progress)?,
             Need::Release => release::build(progress)?,
-            Need::NextKubernetes | Need::Minio => {}
+            Need::Jq | Need::Minio | Need::PreviousKubernetes => {}
             Need::NodeImage => qemu::prepare(prepared, image::NODE_IMAGE, progress)?,
             Need::DebianHost => _ = xtask::debian_host::root(progress)?,
             Need::PlainImage => qemu::prepare(prepared, qemu::PLAIN_IMAGE, progress)?,

@@ -11,13 +11,13 @@ use anyhow::{Result, bail, ensure};
 use tempfile::TempDir;
 use xtask::{
     command::{self, git},
-    packages, paths,
+    paths,
     progress::Progress,
     providers::{BACKUP, PROVIDERS, RELEASED},
     releases::{self, Release},
 };
 
-use super::journal::state_of_code;
+use super::sources::state_of_code;
 use crate::version::COMPONENTS;
 
 const AMD64: &str = "--architectures=amd64";
@@ -40,14 +40,8 @@ fn build_with(options: &[&str], progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// Builds the providers and the plugin for arm64, and installs the emulator that runs them.
+/// Builds the providers and the plugin for arm64.
 pub fn build_for_arm64(progress: &Progress) -> Result<()> {
-    packages::ensure_from("qemu-aarch64", &["qemu-user"], progress)?;
-    packages::ensure_from(
-        "aarch64-linux-gnu-gcc",
-        &["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"],
-        progress,
-    )?;
     let stage = progress.stage("release for arm64");
     let mut build = release(&paths::target().join("test-release-arm64"));
     build
@@ -220,10 +214,6 @@ pub fn is_signed() -> Result<()> {
         $verify
         echo >> SHA256SUMS
         ! $verify"#;
-    ensure!(
-        packages::find("cosign").is_some(),
-        "cosign 3 is not installed"
-    );
     let directory = tempfile::tempdir()?;
     let mut sign = Command::new("unshare");
     sign.current_dir(&directory).env("COSIGN_PASSWORD", "test");

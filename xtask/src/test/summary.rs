@@ -2,9 +2,9 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use xtask::{fleet::name, progress::Progress};
+use xtask::{fleet::name, progress::Progress, tier::Tier};
 
-use super::{options::Tier, tally::Tally};
+use super::tally::Tally;
 
 /// Maximum number of failures, and of skipped tests, that the summary names.
 const LISTED: usize = 15;

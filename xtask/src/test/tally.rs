@@ -75,6 +75,17 @@ pub fn watch(
     read: fn(&str) -> Option<Tally>,
     progress: &Progress,
 ) -> Result<Tally> {
+    watch_except(command, prefix, read, |_| false, progress)
+}
+
+/// Like [`watch`], but leaves out each line of the standard output that `takes` has handled.
+pub fn watch_except(
+    command: &mut Command,
+    prefix: &str,
+    read: fn(&str) -> Option<Tally>,
+    mut takes: impl FnMut(&str) -> bool,
+    progress: &Progress,
+) -> Result<Tally> {
     let shown = command::display(command);
     let mut child = proxy::hide(command)
         .env("PATH", packages::search_path())
@@ -96,6 +107,9 @@ pub fn watch(
             });
         });
         command::for_each_line(stdout, |line| {
+            if takes(line) {
+                return;
+            }
             // Rust's test harness prints the output of failed tests before its closing line.
             is_in_details = line == "failures:" || is_in_details && read(line).is_none();
             shown_details += usize::from(is_in_details);

@@ -16,6 +16,7 @@ use xtask::{
     packages, paths,
     progress::Progress,
     results::Outcome,
+    tier::Tier,
     toolchain::{self, Build, etcd},
 };
 
@@ -23,14 +24,17 @@ use super::{
     clippy,
     journal::Journal,
     lint,
-    options::{Options, Tier},
+    options::Options,
     preparation,
     programs::{
         TestPrograms,
         TestTarget::{self, Integration, Library},
     },
-    proxies, simulation,
-    tally::{Tally, cargo_tally, e2e_tally, watch},
+    proxies,
+    rows::OTHER_TESTS,
+    scope::Scope,
+    simulation,
+    tally::{Tally, cargo_tally, e2e_tally, watch, watch_except},
     whole_commands,
 };
 use crate::{
@@ -51,17 +55,15 @@ const UNIT_LANES: usize = 3;
 /// Garbage collection of API servers and other Go programs. They use most of the CPU time of a run.
 const GO_SETTINGS: [(&str, &str); 2] = [("GOGC", "400"), ("GOMEMLIMIT", "1536MiB")];
 
-/// Name in the journal for the tests of a tier that are not scenarios.
-pub const OTHER_TESTS: &str = "tests and checks";
-
 /// What the tiers of a run share.
 pub struct Tiers<'a> {
     pub options: &'a Options,
+    pub scope: Scope<'a>,
     /// The programs of environments, if a selected tier needs them.
     pub prepared: Option<Prepared>,
     pub programs: TestPrograms,
     /// The results of `--all`.
-    pub journal: Option<Journal>,
+    pub journal: Option<&'a Journal>,
     pub progress: &'a Progress,
 }
 
@@ -69,13 +71,13 @@ impl Tiers<'_> {
     /// Runs a tier.
     pub fn run(&self, tier: Tier) -> Tally {
         let result = match tier {
-            Tier::Lint => self.other_tests(tier, || Ok(self.lint())),
-            Tier::Unit => self.other_tests(tier, || self.unit()),
+            Tier::Lint => self.row(tier, OTHER_TESTS, || Ok(self.lint())),
+            Tier::Unit => self.row(tier, OTHER_TESTS, || self.unit()),
             Tier::Simulation => self.simulation(),
-            Tier::Api => self.other_tests(tier, || self.api()),
+            Tier::Api => self.row(tier, OTHER_TESTS, || self.api()),
             Tier::E2e => {
                 let count = MEMORY_ENVIRONMENTS.len() - usize::from(self.options.soak);
-                self.scenarios(Guests::Memory, &MEMORY_ENVIRONMENTS[..count])
+                self.scenarios(tier, Guests::Memory, &MEMORY_ENVIRONMENTS[..count])
             }
             Tier::Node => match environment::sandbox_problem() {
                 Some(problem) => Ok(Tally::skipped("the node tier", &problem)),
@@ -87,23 +89,9 @@ impl Tiers<'_> {
         })
     }
 
-    /// Runs the tests of a tier that are not scenarios. The journal has only one result for them,
-    /// so a filter selects all of them there, or none.
-    fn other_tests(&self, tier: Tier, run: impl FnOnce() -> Result<Tally>) -> Result<Tally> {
-        if self.journal.is_some() && !self.options.matches(OTHER_TESTS) {
-            return Ok(Tally::default());
-        }
-        self.with_journal(tier, OTHER_TESTS, run)
-    }
-
-    /// Runs a test unless the journal has its result, and adds the result.
-    fn with_journal(
-        &self,
-        tier: Tier,
-        test: &str,
-        run: impl FnOnce() -> Result<Tally>,
-    ) -> Result<Tally> {
-        if self.finished(tier).contains(&test) {
+    /// Runs what has this name in the table of `--all`, if it is selected, and records its result.
+    fn row(&self, tier: Tier, test: &str, run: impl FnOnce() -> Result<Tally>) -> Result<Tally> {
+        if !self.scope.has(tier, test) {
             return Ok(Tally::default());
         }
         let started = Instant::now();
@@ -118,53 +106,28 @@ impl Tiers<'_> {
         if let Some(journal) = &self.journal
             && (tally.failed > 0 || tally.skipped == 0)
         {
-            let outcome = Outcome {
-                tier: name(tier),
+            journal.record(&Outcome {
+                tier,
                 name: test.to_owned(),
                 passed: tally.failed == 0,
                 seconds: started.elapsed().as_secs(),
-            };
-            outcome.append_to(&journal.file)?;
+                has_read_manual: false,
+            })?;
         }
         Ok(tally)
     }
 
-    /// Returns the tests that need not run. What a filter names runs again.
-    fn finished(&self, tier: Tier) -> Vec<&str> {
-        match &self.journal {
-            Some(journal) if self.options.filter.is_none() => journal.finished(&name(tier)),
-            _ => Vec::new(),
-        }
-    }
-
-    /// Returns the arguments that select the scenarios with these guests.
-    fn selection(&self, guests: Guests) -> Vec<String> {
-        let tier = if guests == Guests::Memory {
-            Tier::E2e
-        } else {
-            Tier::Node
-        };
-        let finished = self
-            .finished(tier)
-            .into_iter()
-            .map(|scenario| format!("--except={scenario}"));
-        self.options.scenario_arguments().chain(finished).collect()
-    }
-
-    /// Installs and builds what the selected scenarios of a tier need. No tier may run meanwhile.
+    /// Builds what the selected scenarios of a tier need. No tier may run meanwhile.
     pub fn provide_needs(&self, tier: Tier) -> Result<()> {
-        let guests = match tier {
-            Tier::E2e => Guests::Memory,
-            Tier::Node if environment::sandbox_problem().is_none() => Guests::Sandbox,
-            _ => return Ok(()),
+        let can_run = match tier {
+            Tier::E2e => true,
+            Tier::Node => environment::sandbox_problem().is_none(),
+            _ => false,
         };
-        preparation::provide_needs(
-            guests,
-            self.prepared()?,
-            &self.selection(guests),
-            self.options,
-            self.progress,
-        )
+        if !can_run {
+            return Ok(());
+        }
+        preparation::provide_needs(tier, &self.scope, self.prepared()?, self.progress)
     }
 
     /// Returns the programs of environments.
@@ -215,8 +178,8 @@ impl Tiers<'_> {
             return simulation::run(self.options, self.progress);
         }
         let mut tally = Tally::default();
-        for (part, test) in simulation::parts().filter(|(_, test)| self.options.matches(test)) {
-            tally += self.with_journal(Tier::Simulation, &test, || {
+        for (part, test) in simulation::parts() {
+            tally += self.row(Tier::Simulation, &test, || {
                 simulation::run_part(part, self.options, self.progress)
             })?;
         }
@@ -266,7 +229,6 @@ impl Tiers<'_> {
             etcd::PINNED
         };
         let directory = etcd::directory(releases, self.progress)?;
-        packages::ensure_for_test("age", self.progress)?;
         let mut client = self.ignored(Library("etcd"))?;
         let mut tally = self.run_tests(client.env("BASALT_ETCD_DIR", &directory))?;
         let mut backups = self.ignored(Library("backup"))?;
@@ -317,9 +279,9 @@ impl Tiers<'_> {
     fn node(&self) -> Result<Tally> {
         let has_cores = thread::available_parallelism().is_ok_and(|cores| cores.get() >= 4);
         let environments = &NODE_ENVIRONMENTS[..=usize::from(self.options.soak && has_cores)];
-        let mut tally = self.scenarios(Guests::Sandbox, environments)?;
+        let mut tally = self.scenarios(Tier::Node, Guests::Sandbox, environments)?;
         if self.options.turn.is_none() {
-            tally += self.other_tests(Tier::Node, || self.with_root())?;
+            tally += self.row(Tier::Node, OTHER_TESTS, || self.with_root())?;
             tally += self.whole_commands()?;
         }
         Ok(tally)
@@ -329,10 +291,15 @@ impl Tiers<'_> {
         let mut tally = Tally::default();
         for scenario in whole_commands::SCENARIOS
             .iter()
-            .filter(|scenario| self.options.matches(scenario.name))
+            .filter(|scenario| self.scope.has(Tier::Node, scenario.name))
         {
             if self.options.soak {
-                tally += self.with_journal(Tier::Node, scenario.name, || {
+                tally += self.row(Tier::Node, scenario.name, || {
+                    let mut programs = scenario.programs.iter().map(|program| program.name);
+                    if let Some(missing) = programs.find(|name| packages::find(name).is_none()) {
+                        let reason = format!("{missing} is not installed");
+                        return Ok(Tally::skipped(scenario.name, &reason));
+                    }
                     let result = (scenario.function)(self.options, self.progress);
                     Ok(Tally::of(scenario.name, result, self.progress))
                 })?;
@@ -363,7 +330,7 @@ impl Tiers<'_> {
 
     /// Runs scenarios in several environments. Each environment takes the next scenario when it has
     /// finished one.
-    fn scenarios(&self, guests: Guests, environments: &[&str]) -> Result<Tally> {
+    fn scenarios(&self, tier: Tier, guests: Guests, environments: &[&str]) -> Result<Tally> {
         let shared = paths::run_dir("shared").join(format!("{}-{}", process::id(), name(guests)));
         fs::create_dir_all(&shared)
             .with_context(|| format!("cannot create {}", shared.display()))?;
@@ -372,17 +339,22 @@ impl Tiers<'_> {
             e2e.args(["run", "--guests", &name(guests)]);
             e2e.args(["--environment", environment]);
             e2e.arg("--shared").arg(&shared);
-            e2e.envs(GO_SETTINGS).args(self.selection(guests));
-            if let Some(journal) = &self.journal {
-                e2e.arg("--results").arg(&journal.file);
-            }
+            e2e.envs(GO_SETTINGS);
+            e2e.args(self.scope.choice(tier).arguments());
+            e2e.args(self.journal.map(|_| "--print-outcomes"));
             e2e.args((self.options.record && guests == Guests::Sandbox).then_some("--record"));
-            watch(
-                &mut e2e,
-                &format!("{environment}  "),
-                e2e_tally,
-                self.progress,
-            )
+            let mut errors = Vec::new();
+            let record = |line: &str| {
+                let (Some(journal), Ok(outcome)) = (self.journal, serde_json::from_str(line))
+                else {
+                    return false;
+                };
+                errors.extend(journal.record(&outcome).err());
+                true
+            };
+            let prefix = format!("{environment}  ");
+            let tally = watch_except(&mut e2e, &prefix, e2e_tally, record, self.progress)?;
+            errors.pop().map_or(Ok(tally), Err)
         };
         let total = in_threads(environments.iter().copied(), run);
         fs::remove_dir_all(&shared)?;

@@ -7,21 +7,21 @@ use anyhow::Result;
 use super::{Build, ETCD, Module, link};
 use crate::progress::Progress;
 
-/// The release that the pinned Kubernetes installs.
-pub const PINNED: &[Module] = &[ETCD];
-/// The release that the newest Kubernetes installs.
-pub const NEXT: Module = Module {
-    folder: "etcd-3.7",
+/// The release that the previous Kubernetes installs.
+pub const PREVIOUS: Module = Module {
+    folder: "etcd-3.6",
     ..ETCD
 };
+/// The releases that the clusters of tests can have.
+pub const PINNED: &[Module] = &[PREVIOUS, ETCD];
 /// The releases of all supported versions of Kubernetes.
 pub const ALL: &[Module] = &[
     Module {
         folder: "etcd-3.5",
         ..ETCD
     },
+    PREVIOUS,
     ETCD,
-    NEXT,
 ];
 
 /// Names of the programs and their Go packages.

@@ -14,31 +14,18 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::{Build, IGNITION, Module, etcd, go, go_build, module};
+use super::{
+    Build, Module, etcd, go, go_build, module,
+    runc::{C_TOOLS, RUNC},
+};
 use crate::{command, packages, paths, progress::Progress};
 
 /// Directories in `e2e/toolchain` that pin a version of Kubernetes.
-pub const KUBERNETES: [&str; 3] = ["kubernetes", "kubernetes-previous", "kubernetes-next"];
+pub const KUBERNETES: [&str; 3] = ["kubernetes", "kubernetes-previous", "kubernetes-oldest"];
 
 /// The commit that these programs report. Their version is upstream's, because Cluster API compares
 /// it.
 pub const MARK: &str = "basalt-build";
-
-pub(super) const RUNC: Module = Module {
-    folder: "runc",
-    versioned_by: "github.com/opencontainers/runc",
-    tags: "seccomp urfave_cli_no_docs",
-    binaries: &[("runc", "github.com/opencontainers/runc")],
-    ..IGNITION
-};
-
-/// Files that the C code of runc needs, and their Debian packages. On a node, it uses the libraries
-/// of the image.
-const C_TOOLS: &[(&str, &str)] = &[
-    ("gcc", "gcc"),
-    ("pkg-config", "pkg-config"),
-    ("/usr/include/seccomp.h", "libseccomp-dev"),
-];
 
 /// Programs of one upstream module, with the build tags of upstream's releases.
 pub struct Exact {
@@ -78,7 +65,7 @@ impl Exact {
         })
     }
 
-    /// Returns runc.
+    /// Returns runc. On a node, it uses the C libraries of the image.
     pub fn runc() -> Self {
         Self {
             module: RUNC,
@@ -119,7 +106,7 @@ impl Exact {
             return Ok(path);
         }
         let mut build = go_build(&["build"], &directory, Build::Release);
-        if self.has_c_code() {
+        if self.module.has_c_code() {
             packages::require(C_TOOLS, progress)?;
             build.env("CGO_ENABLED", "1").arg("-buildmode=pie");
         }
@@ -190,9 +177,10 @@ impl Exact {
         const FORMAT: &str = "{{with .Module}}{{.Path}} {{(or .Replace .).Version}}{{end}}";
         let required = self.required(&self.upstream_definition()?)?;
         let mut resolve = go(directory);
-        resolve
-            .env("GOOS", "linux")
-            .env("CGO_ENABLED", if self.has_c_code() { "1" } else { "0" });
+        resolve.env("GOOS", "linux").env(
+            "CGO_ENABLED",
+            if self.module.has_c_code() { "1" } else { "0" },
+        );
         resolve.args([
             "list",
             "-mod=readonly",
@@ -245,10 +233,6 @@ impl Exact {
             }
         }
         Ok(versions)
-    }
-
-    fn has_c_code(&self) -> bool {
-        self.module.folder == RUNC.folder
     }
 
     fn ldflags(&self) -> Result<String> {

@@ -1,10 +1,10 @@
 //! Builds third-party binaries from Go modules: Kubernetes, etcd, core Cluster API, containerd,
 //! CoreDNS and flannel.
 //!
-//! Each directory in `e2e/toolchain/` contains a `go.mod` and `go.sum`, which pin upstream's
-//! modules as Go `tool` dependencies. Binaries are cached by the content of these files and the
-//! build settings. The modules of an environment pin the same versions of the libraries that they
-//! share, so that Go compiles those once. Programs for users are built by [`exact`] instead.
+//! Each directory in `e2e/toolchain/` contains a `go.mod` and `go.sum`, which have upstream's
+//! modules as Go `tool` dependencies, in the versions of [`crate::pins`]. Binaries are cached by
+//! the content of these files and the build settings. Programs for users are built by [`exact`]
+//! instead.
 
 pub mod cluster_api;
 pub mod conformance;
@@ -12,6 +12,8 @@ pub mod etcd;
 pub mod exact;
 mod installed;
 pub mod neighbours;
+pub mod raise;
+pub mod runc;
 mod selection;
 
 use std::{
@@ -28,7 +30,7 @@ pub use self::selection::{Needs, Nodes, Selection, USER_ASSETS};
 use crate::{command, paths, progress::Progress, proxy};
 
 /// Oldest version of Go that builds all pinned modules.
-pub const MINIMUM_GO: &str = "1.26.3";
+pub const MINIMUM_GO: &str = "1.26.8";
 
 /// What a build is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +69,7 @@ pub struct Module {
     pub folder: &'static str,
     /// Go module whose version is set in the binaries.
     pub versioned_by: &'static str,
-    /// Variables that hold the version.
+    /// What the linker adds, mostly the version.
     stamp: Stamp,
     tags: &'static str,
     /// Names of the binaries and their Go packages.
@@ -85,6 +87,8 @@ enum Stamp {
     Git(&'static str),
     /// Sets one variable to the whole version.
     Variable(&'static str),
+    /// Includes the C libraries.
+    Static,
 }
 
 /// The tag with which Cluster API is released. It selects how `k8s.io/apimachinery` stores managed
@@ -123,16 +127,15 @@ const KUBERNETES: Module = Module {
     omits: &[],
 };
 
-/// The previous minor version of Kubernetes, for node images.
+/// The previous minor version of Kubernetes, for node images and the scenarios of upgrades.
 const PREVIOUS_KUBERNETES: Module = Module {
     folder: "kubernetes-previous",
-    tags: "",
     ..KUBERNETES
 };
 
-/// The newest minor version of Kubernetes, for node images and upgrades of sandbox guests.
-const NEXT_KUBERNETES: Module = Module {
-    folder: "kubernetes-next",
+/// The minor version before that, for node images.
+const OLDEST_KUBERNETES: Module = Module {
+    folder: "kubernetes-oldest",
     ..KUBERNETES
 };
 
@@ -248,6 +251,17 @@ const ADD_ONS: Module = Module {
     ..IGNITION
 };
 
+/// The newest version of an add-on whose first version [`ADD_ONS`] has.
+const NETWORK_POLICIES: Module = Module {
+    folder: "network-policies",
+    versioned_by: "sigs.k8s.io/kube-network-policies",
+    binaries: &[(
+        "kube-network-policies",
+        "sigs.k8s.io/kube-network-policies/cmd/kube-network-policies/standard",
+    )],
+    ..ADD_ONS
+};
+
 /// The add-on that only the scenarios of the installer need.
 const METRICS_SERVER: Module = Module {
     folder: "metrics-server",
@@ -269,33 +283,25 @@ impl Module {
         let file = self.source().join("go.mod");
         let text =
             fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        let line = text
-            .lines()
-            .map(|line| line.trim().trim_start_matches("require "));
-        line.filter_map(|line| line.strip_prefix(self.versioned_by)?.strip_prefix(' '))
-            .find_map(|rest| rest.split_whitespace().next().map(str::to_owned))
+        required_version(&text, self.versioned_by)
+            .map(str::to_owned)
             .with_context(|| format!("{} does not require {}", file.display(), self.versioned_by))
     }
 
     /// Returns the source directory in Go's module cache. Downloads the module if it is missing.
     pub fn source_dir(&self) -> Result<PathBuf> {
-        let format = [
-            "list",
-            "-mod=readonly",
-            "-m",
-            "-f",
-            "{{.Dir}}",
-            self.versioned_by,
-        ];
-        command::output(go(&self.source()).args(["mod", "download", self.versioned_by]))?;
-        let dir = command::output(go(&self.source()).args(format))?;
-        Ok(PathBuf::from(dir.trim()))
+        download(&self.source(), self.versioned_by)
+    }
+
+    fn has_c_code(&self) -> bool {
+        self.folder == runc::RUNC.folder
     }
 
     fn ldflags(&self) -> Result<String> {
         let version = self.version()?;
         let stamps = match self.stamp {
             Stamp::None => String::new(),
+            Stamp::Static => " -linkmode=external -extldflags=-static".to_owned(),
             Stamp::Variable(variable) => format!(" -X {variable}={version}"),
             Stamp::Git(package) => {
                 let mut numbers = version.trim_start_matches('v').split('.');
@@ -365,10 +371,11 @@ impl Module {
         build
             .args(["-tags", self.tags, "-ldflags", &self.ldflags()?, "-o"])
             .arg(&part);
+        build.envs(self.has_c_code().then_some(("CGO_ENABLED", "1")));
         build.arg(if self.omits.is_empty() {
             package.into()
         } else {
-            self.write_main(into)?
+            self.write_main(&self.source_dir()?, into)?
         });
         command::run(&mut build, &stage)
             .with_context(|| format!("building {binary} from {}", self.folder))?;
@@ -377,10 +384,10 @@ impl Module {
         Ok(())
     }
 
-    /// Writes the module's `main.go` without the omitted imports to a directory, and returns its
-    /// path.
-    fn write_main(&self, dir: &Path) -> Result<PathBuf> {
-        let mut source = fs::read_to_string(self.source_dir()?.join("main.go"))?;
+    /// Writes the `main.go` of upstream's sources without the omitted imports to a directory, and
+    /// returns its path.
+    fn write_main(&self, upstream: &Path, dir: &Path) -> Result<PathBuf> {
+        let mut source = fs::read_to_string(upstream.join("main.go"))?;
         for package in self.omits {
             source = source.replace(&format!("\t_ \"{}/{package}\"\n", self.versioned_by), "");
         }
@@ -388,6 +395,24 @@ impl Module {
         fs::write(&path, source)?;
         Ok(path)
     }
+}
+
+/// Returns the version in which the text of a `go.mod` requires a module.
+pub fn required_version<'a>(definition: &'a str, module: &str) -> Option<&'a str> {
+    let lines = definition.lines();
+    lines
+        .map(|line| line.trim().trim_start_matches("require "))
+        .filter_map(|line| line.strip_prefix(module)?.strip_prefix(' '))
+        .find_map(|rest| rest.split_whitespace().next())
+}
+
+/// Returns the sources of a module that the one in `directory` requires. Downloads them if they
+/// are missing.
+fn download(directory: &Path, module: &str) -> Result<PathBuf> {
+    command::output(go(directory).args(["mod", "download", module]))?;
+    let list = ["list", "-mod=readonly", "-m", "-f", "{{.Dir}}", module];
+    let sources = command::output(go(directory).args(list))?;
+    Ok(PathBuf::from(sources.trim()))
 }
 
 /// Returns a short command of Go in the directory of a module.
@@ -438,12 +463,14 @@ fn module(folder: &str) -> Result<&'static Module> {
         .iter()
         .chain([
             &PREVIOUS_KUBERNETES,
-            &NEXT_KUBERNETES,
+            &OLDEST_KUBERNETES,
+            &etcd::PREVIOUS,
             &FLUX,
             &ADD_ONS,
+            &NETWORK_POLICIES,
             &CERT_MANAGER,
             &METRICS_SERVER,
-            &exact::RUNC,
+            &runc::RUNC,
         ])
         .find(|module| module.folder == folder);
     module.with_context(|| format!("{folder} is not pinned under e2e/toolchain"))
@@ -459,19 +486,18 @@ pub fn ignition_validate(progress: &Progress) -> Result<PathBuf> {
     )
 }
 
-/// Returns a directory with the newest Kubernetes and its etcd. Builds the missing programs, which
-/// takes minutes.
-pub fn next_kubernetes(progress: &Progress) -> Result<PathBuf> {
-    let kubernetes = NEXT_KUBERNETES
+/// Returns a directory with the previous Kubernetes and its etcd. Builds the missing programs,
+/// which takes minutes.
+pub fn previous_kubernetes(progress: &Progress) -> Result<PathBuf> {
+    let kubernetes = PREVIOUS_KUBERNETES
         .binaries
         .iter()
-        .map(|binary| (&NEXT_KUBERNETES, binary));
-    let programs =
-        kubernetes
-            .chain([(&etcd::NEXT, &ETCD.binaries[0])])
-            .map(|(module, (name, package))| {
-                Ok((name, module.cached(name, package, Build::Debug, progress)?))
-            });
+        .map(|binary| (&PREVIOUS_KUBERNETES, binary));
+    let programs = kubernetes
+        .chain([(&etcd::PREVIOUS, &ETCD.binaries[0])])
+        .map(|(module, (name, package))| {
+            Ok((name, module.cached(name, package, Build::Debug, progress)?))
+        });
     link(&programs.collect::<Result<Vec<_>>>()?)
 }
 

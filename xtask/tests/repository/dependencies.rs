@@ -72,6 +72,22 @@ fn no_crate_of_the_product_depends_on_a_provider() {
     }
 }
 
+/// Otherwise each edit of a provider compiles all scenarios again.
+#[test]
+fn the_scenarios_link_no_provider() {
+    let mut tree = command::cargo();
+    tree.args(["tree", "--locked", "--package=e2e", "--prefix=none"]);
+    let linked = command::output(&mut tree).unwrap();
+    assert!(linked.contains("dcs-api"), "{linked}");
+    for provider in RELEASED {
+        let folder = paths::workspace().join(provider.directory);
+        assert!(
+            !linked.contains(&format!("({}", folder.display())),
+            "{folder:?}"
+        );
+    }
+}
+
 #[test]
 fn modules_of_the_dcs_controller_use_only_those_before_them() {
     let layers = [
@@ -149,7 +165,6 @@ fn go_modules_pin_the_same_libraries() {
         "golang.org/x/net",
     ] {
         let mut versions = [
-            "kubernetes",
             "cluster-api",
             "cluster-api-specs",
             "containerd",

@@ -31,8 +31,8 @@ fn shipped_programs_have_exactly_the_libraries_of_upstream() {
 
 #[test]
 fn comparison_detects_the_shared_libraries_of_the_test_platform() {
-    let shared = paths::workspace().join("e2e/toolchain/kubernetes");
-    let differences = Exact::kubernetes("kubernetes")
+    let shared = paths::workspace().join("e2e/toolchain/kubernetes-previous");
+    let differences = Exact::kubernetes("kubernetes-previous")
         .unwrap()
         .differences(&shared)
         .unwrap();

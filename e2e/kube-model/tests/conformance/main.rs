@@ -117,5 +117,8 @@ async fn real_server() -> Client {
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await;
     let mut config = config.expect("a valid kubeconfig");
     config.default_retry = false;
+    // As in the managers. From 1.37 on, a streamed list has several gzip members, of which kube
+    // reads only the first.
+    config.disable_compression = true;
     Client::try_from(config).expect("a client")
 }

@@ -49,7 +49,7 @@ invalid_metadata_is_rejected:
 - call: POST configmaps
   body: {metadata: {name: a, ownerReferences: [{apiVersion: v1, kind: Pod, name: b}]}}
   error: [422, Invalid, "is invalid: "]
-  has: {/details/causes/0/field: metadata.ownerReferences.uid}
+  has: {/details/causes/0/field: "metadata.ownerReferences[0].uid"}
 - call: POST configmaps
   body:
     metadata:

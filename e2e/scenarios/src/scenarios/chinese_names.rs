@@ -1,12 +1,11 @@
 //! A cluster at a site whose objects have Chinese names.
 
 use anyhow::{Context, Result, ensure};
-use dcs_adapter::check::{Severity, TrialOptions};
 use environment::{Environment, cluster::Shape, edit, kinds, steps};
 use serde_json::{Value, json};
 use xtask::progress::Progress;
 
-use super::site_differences::{check, guest};
+use super::site_check::{self, Severity};
 use crate::invariants;
 
 const COMPUTE_CLUSTER: &str = "生产集群（一区）";
@@ -77,15 +76,13 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         .rfind(|object| object["kind"] == kinds::POOL.name);
     workers.context("no pool")?["spec"]["pool"][0]["persistentDisk"] = json!([disk]);
 
-    let options = TrialOptions {
-        template: Some(VM_TEMPLATE.into()),
-        folder: Some(FOLDER.into()),
-        datastore: Some(DATASTORE.into()),
-        port_group: Some(format!("{SWITCH}/{PORT_GROUP}")),
-        guest: guest(shape),
-        ..TrialOptions::default()
-    };
-    let found = check(environment, &objects, &options).await?;
+    let names = [
+        format!("--template={VM_TEMPLATE}"),
+        format!("--folder={FOLDER}"),
+        format!("--datastore={DATASTORE}"),
+        format!("--port-group={SWITCH}/{PORT_GROUP}"),
+    ];
+    let found = site_check::run(environment, shape, &objects, &names).await?;
     ensure!(
         found.iter().all(|finding| finding.severity == Severity::Ok),
         "{found:#?}"

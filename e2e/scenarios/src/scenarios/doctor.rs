@@ -21,15 +21,16 @@ pub async fn check(environment: &Environment, shape: &Shape) -> Result<()> {
     .await?;
     expect(
         &diagnosis,
-        &["rights", "contract", "secrets", "keepalived", "power-cut"],
+        &[
+            "rights",
+            "contract",
+            "secrets",
+            "keepalived",
+            "power-cut",
+            "etcd",
+        ],
         "Ok",
     )?;
-    // The pinned kubeadm installs an older etcd than the etcd project advises for upgrades.
-    expect(&diagnosis, &["etcd"], "Warning")?;
-    ensure!(
-        !diagnosis.to_string().contains("imageTag"),
-        "doctor advises a field that the class lacks"
-    );
     // Memory guests serve etcd only through their API server.
     expect(
         &diagnosis,

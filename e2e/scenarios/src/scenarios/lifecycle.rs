@@ -77,7 +77,7 @@ pub async fn conformance(context: ScenarioContext<'_>) -> Result<()> {
     for shape in shapes {
         steps::create(environment, shape, progress).await?;
         // Real nodes change nothing about the writes of providers.
-        if options.guests == Guests::Memory || options.soak {
+        if options.guests == Guests::Memory || options.choice.soak {
             idle::check(environment, shape, progress).await?;
         }
         check(environment, shape, progress).await?;

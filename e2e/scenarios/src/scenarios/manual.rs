@@ -7,6 +7,7 @@ use std::{
     os::unix::fs::{PermissionsExt, symlink},
     path::PathBuf,
     slice,
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -38,10 +39,9 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(900);
 const SUBNET: u8 = 250;
 /// Password of the user of the simulated site.
 pub(super) const PASSWORD: &str = "Basalt@12345";
-/// The VM template from which the manual creates clusters.
-pub(super) const VM_TEMPLATE: &str = "basalt-node-v1.36.8-20261201-093000-verified";
-/// The VM template to which the manual upgrades them.
-const NEXT_VM_TEMPLATE: &str = "basalt-node-v1.37.3-20261215-101500-verified";
+
+/// Whether a page was read since the last scenario has ended.
+static WAS_READ: AtomicBool = AtomicBool::new(false);
 
 /// Options of bash, so that it stops at the first command that fails, and logs each command with
 /// page and line.
@@ -83,6 +83,34 @@ struct Exception {
     skip: Option<String>,
 }
 
+/// Returns a page, such as `docs/clusters.md`. Scenarios read the manual only through this
+/// function, so that its edits void their results, and no others.
+pub(super) fn read(page: &str) -> Result<String> {
+    WAS_READ.store(true, Ordering::Relaxed);
+    fs::read_to_string(paths::workspace().join(page)).with_context(|| format!("cannot read {page}"))
+}
+
+/// Returns whether a page was read since the last call.
+pub(super) fn take_was_read() -> bool {
+    WAS_READ.swap(false, Ordering::Relaxed)
+}
+
+/// Returns the VM template from which the manual creates clusters.
+pub(super) fn vm_template() -> Result<String> {
+    Ok(format!(
+        "basalt-node-{}-20261215-101500-verified",
+        versions::pinned()?
+    ))
+}
+
+/// Returns the VM template with which the manual's upgrade begins.
+fn previous_vm_template() -> Result<String> {
+    Ok(format!(
+        "basalt-node-{}-20261201-093000-verified",
+        versions::previous()?
+    ))
+}
+
 fn pages() -> Result<Vec<Page>> {
     Ok(serde_saphyr::from_str(include_str!("manual.yaml"))?)
 }
@@ -109,7 +137,7 @@ pub(super) fn shape(network: Network) -> Result<Shape> {
 
 /// Gives the site the VM templates that a user of the manual has imported.
 pub(super) async fn add_vm_templates(environment: &Environment) -> Result<()> {
-    for name in [VM_TEMPLATE, NEXT_VM_TEMPLATE] {
+    for name in [vm_template()?, previous_vm_template()?] {
         let template = json!({
             "name": name,
             "datastore": "ds-san-1",
@@ -157,7 +185,11 @@ async fn follow(environment: &mut Environment, shape: &Shape, progress: &Progres
     steps::apply_as_user(environment, &credentials).await?;
     for Page { page, .. } in pages()?.into_iter().filter(|page| page.skip.is_none()) {
         let stage = progress.stage(&page);
-        let script = replace(&script_of(&page)?, &values);
+        // The cluster has the previous version, so that it can be upgraded.
+        let script = replace(&script_of(&page)?, &values).replace(
+            &format!("--vm-template {}", vm_template()?),
+            &format!("--vm-template {}", previous_vm_template()?),
+        );
         shell.run(environment, &page, &script).await?;
         stage.done("");
     }
@@ -260,8 +292,7 @@ pub(super) fn script_of(path: &str) -> Result<String> {
         .into_iter()
         .find(|page| page.page == path)
         .with_context(|| format!("manual.yaml does not list {path}"))?;
-    let text = fs::read_to_string(paths::workspace().join(path))?;
-    Ok(script(&text, &page.exceptions))
+    Ok(script(&read(path)?, &page.exceptions))
 }
 
 /// Returns the commands of a page as a script. Each is in the line that it has in the page.
@@ -324,7 +355,7 @@ mod tests {
 
     #[test]
     fn all_pages_for_users_are_listed() {
-        let read = |page: &str| fs::read_to_string(paths::workspace().join(page)).unwrap();
+        let read = |page: &str| read(page).unwrap();
         let summary = read("docs/SUMMARY.md");
         let (for_users, _) = summary.split_once("# Develop").unwrap();
         let links = for_users
@@ -345,7 +376,7 @@ mod tests {
             page, exceptions, ..
         } in pages().unwrap()
         {
-            let text = fs::read_to_string(paths::workspace().join(&page)).unwrap();
+            let text = read(&page).unwrap();
             for Exception {
                 block,
                 before,

@@ -1,7 +1,7 @@
 //! End-to-end scenarios. Each creates the clusters that it needs, and deletes them.
 //!
 //! Start with `table`, which lists all scenarios. `scenario` explains the fields of an entry,
-//! `selection` applies the options to the table, and `runner` runs the result. The other modules
+//! `selection` lists the table for the options, and `runner` runs the result. The other modules
 //! contain the scenarios and their checks.
 
 mod air_gap;
@@ -58,6 +58,7 @@ mod scenario;
 mod seeds;
 mod selection;
 mod self_hosted;
+mod site_check;
 mod site_differences;
 mod table;
 mod takeover;
@@ -70,4 +71,4 @@ mod virtual_address;
 mod volumes;
 mod workload;
 
-pub use self::{options::Options, runner::run, selection::names};
+pub use self::{options::Options, runner::run, selection::list};

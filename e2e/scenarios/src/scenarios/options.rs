@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use environment::network::Guests;
-use xtask::results::Outcome;
+use xtask::{results::Outcome, scenarios::Choice, tier::Tier};
+
+use super::manual;
 
 /// Which scenarios run, and where.
 #[derive(Args, Clone)]
@@ -24,63 +26,47 @@ pub struct Options {
     /// Directory that several processes share to run each scenario only once
     #[arg(long, value_name = "DIR")]
     pub shared: Option<PathBuf>,
-    /// Run only scenarios whose name contains this text
+    /// Which scenarios run.
+    #[command(flatten)]
+    pub choice: Choice,
+    /// Also print the result of each scenario as a line of JSON
     #[arg(long)]
-    pub filter: Option<String>,
-    /// Run only the quick scenario, which has memory guests
-    #[arg(long, conflicts_with = "except_quick")]
-    pub quick: bool,
-    /// Leave out the quick scenario
-    #[arg(long)]
-    pub except_quick: bool,
-    /// Also run scenarios that take too long for CI
-    #[arg(long)]
-    pub soak: bool,
-    /// Run only one of the short scenarios of --soak, if it has these guests
-    #[arg(long, value_name = "NUMBER")]
-    pub turn: Option<usize>,
-    /// Leave out the scenario with exactly this name. Can be repeated
-    #[arg(long, value_name = "NAME")]
-    pub except: Vec<String>,
-    /// Append the result of each scenario to this file
-    #[arg(long, value_name = "FILE")]
-    pub results: Option<PathBuf>,
+    pub print_outcomes: bool,
     /// Replace the conformance record
     #[arg(long)]
     pub record: bool,
     /// List the scenarios and stop
     #[arg(long)]
     pub list: bool,
-    /// List the packages and builds that the scenarios need, and stop
-    #[arg(long)]
-    pub needs: bool,
+}
+
+/// Returns the tier of `cargo xtask test` that has these guests.
+pub fn tier_of(guests: Guests) -> Tier {
+    if guests == Guests::Memory {
+        Tier::E2e
+    } else {
+        Tier::Node
+    }
 }
 
 impl Options {
-    /// Returns the tier of `cargo xtask test` that has these guests.
-    pub fn tier(&self) -> &'static str {
-        if self.guests == Guests::Memory {
-            "e2e"
-        } else {
-            "node"
-        }
+    /// Returns the tier of its guests.
+    pub fn tier(&self) -> Tier {
+        tier_of(self.guests)
     }
 
-    /// Appends a result to the file of `--results`, if there is one.
+    /// Prints the result of what has just ended, with `--print-outcomes`.
     pub fn add_result(&self, name: &str, passed: bool, seconds: u64) -> Result<()> {
         let outcome = Outcome {
-            tier: self.tier().to_owned(),
+            tier: self.tier(),
             name: name.to_owned(),
             passed,
             seconds,
+            has_read_manual: manual::take_was_read(),
         };
-        self.results
-            .iter()
-            .try_for_each(|file| outcome.append_to(file))
-    }
-
-    /// Returns whether the options leave out any scenario of a full run, other than the quick one.
-    pub fn is_partial(&self) -> bool {
-        self.quick || self.filter.is_some() || self.turn.is_some() || !self.except.is_empty()
+        if self.print_outcomes {
+            println!("{}", serde_json::to_string(&outcome)?);
+        }
+        Ok(())
     }
 }

@@ -252,7 +252,7 @@ pub async fn check(
     scenarios: usize,
 ) -> Result<()> {
     // Only a run of all scenarios uses all rights. The quick scenario adds none to the others.
-    let is_full_run = options.guests == Guests::Memory && !options.is_partial();
+    let is_full_run = options.guests == Guests::Memory && !options.choice.is_partial();
     let Some(shared) = options.shared.as_ref().filter(|_| is_full_run) else {
         return Ok(());
     };

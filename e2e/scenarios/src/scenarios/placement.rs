@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use dcs_controller::api::ANTI_AFFINITY;
+use dcs_api::ANTI_AFFINITY;
 use environment::{
     Environment,
     cluster::{Role, Shape, Source},

@@ -115,8 +115,6 @@ const CASES: [Case; 7] = [
     Case::Replacement,
     Case::Nfs,
     Case::Volumes,
-    // This follows the checks of the image, because its add-on is pulled and has `kube-` in its
-    // name, like the images of kubeadm.
     Case::Workloads,
 ];
 
@@ -187,8 +185,6 @@ pub async fn node_image(
             Case::Nfs => nfs::check(environment, shape, &worker, TIMEOUT / 4, progress).await?,
             Case::Volumes => volumes::move_off_worker(environment, shape).await?,
             Case::Workloads => {
-                steps::select_add_on(environment, shape, "network-policies").await?;
-                network_policy::check(environment, shape, nodes, TIMEOUT / 4, progress).await?;
                 // One test at a time: with three, a pod on one emulated CPU can miss the five
                 // minutes that a test allows.
                 kubernetes_tests::check_selection(environment, shape, 1, progress).await?;
@@ -196,6 +192,33 @@ pub async fn node_image(
         }
         stage.done("");
     }
+    invariants::hold(environment, shape).await?;
+    steps::delete_within(environment, shape, TIMEOUT, progress).await
+}
+
+/// A worker boots the node image, and enforces policies with each version of their add-on.
+pub async fn network_policies(
+    environment: &mut Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    let template = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
+    let mirror = Mirror::start(environment.network).await?;
+    let mut objects = shape.objects()?;
+    emulate(&mut objects, shape, Role::Worker, &mirror, &template)?;
+    create(environment, shape, &objects, progress).await?;
+    let control_plane = shape.first_control_plane_node();
+    let worker = shape.first_worker_node();
+    check(
+        environment,
+        shape,
+        &worker,
+        &[NODE_IMAGE, ANY_IMAGE].concat(),
+    )
+    .await?;
+    image_contents::check(environment, shape, &worker).await?;
+    let nodes = [control_plane.as_str(), &worker];
+    network_policy::check(environment, shape, nodes, TIMEOUT / 4, progress).await?;
     invariants::hold(environment, shape).await?;
     steps::delete_within(environment, shape, TIMEOUT, progress).await
 }

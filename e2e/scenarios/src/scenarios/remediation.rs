@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_api::v1beta2::Machine;
-use dcs_controller::api::{DCSRemediation, condition};
+use dcs_api::{DCSRemediation, condition};
 use environment::{Environment, cluster::Shape, steps, wait};
 use kube::{Api, ResourceExt};
 use reqwest::Method;

@@ -6,38 +6,38 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use environment::{
     Environment, Inputs, Setup, SiteSetup, cluster::Shape, inventory, network::Network, site,
     steps, versions, vm_template,
 };
-use xtask::{fleet::name, packages, paths, progress::Progress};
+use xtask::{paths, progress::Progress};
 
 use super::{
     chinese_names, earlier_releases, installer, manual,
     options::Options,
     permissions, placement,
     scenario::{Scenario, ScenarioContext},
-    selection::select,
+    selection,
 };
 use crate::tally::Tally;
 
 /// Timeout for the deletion of the clusters of a failed scenario.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Runs the selected scenarios in one environment, or lists them or their needs.
+/// Runs the selected scenarios in one environment, or lists them.
 pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Result<Tally> {
     let mut tally = Tally::default();
-    if options.needs {
-        print_needs(options);
-        return Ok(tally);
-    }
     let mut running = Vec::new();
     let mut skipped = Vec::new();
-    for selected in select(options) {
-        match selected.reason_to_skip(options, |program| packages::find(program).is_some()) {
-            Some(reason) => skipped.push((selected.scenario, reason)),
-            None => running.push(selected.scenario),
+    for listed in options.choice.select(&selection::list(), options.tier()) {
+        let scenario = selection::scenario(listed).context("a listed scenario is missing")?;
+        if options.choice.is_too_slow(listed) {
+            skipped.push((scenario, "--soak".to_owned()));
+        } else if let Some(program) = listed.missing_program() {
+            skipped.push((scenario, format!("{program} is not installed")));
+        } else {
+            running.push(scenario);
         }
     }
     if options.list {
@@ -57,17 +57,6 @@ pub async fn run(inputs: &Inputs, options: &Options, progress: &Progress) -> Res
     }
     run_all(&running, inputs, options, &mut tally, progress).await?;
     Ok(tally)
-}
-
-/// Includes the needs of scenarios whose program is missing, so that the caller can install it.
-fn print_needs(options: &Options) {
-    for selected in select(options) {
-        if !selected.is_too_slow(options) {
-            for need in selected.variant.needs {
-                println!("{}", name(*need));
-            }
-        }
-    }
 }
 
 /// Runs each scenario that no other process has claimed. The environment starts with the first one.
@@ -130,22 +119,22 @@ async fn start(
     scenarios: &[&Scenario],
     progress: &Progress,
 ) -> Result<Environment> {
-    let version = versions::pinned()?;
     let network = Network::new(options.guests)?;
-    let balancers = scenarios
-        .iter()
-        .flat_map(|scenario| scenario.clusters)
-        .map(|cluster| cluster.shape(&version, network))
-        .filter(|shape| !shape.has_virtual_address)
-        .map(|shape| shape.balancer())
-        .chain([manual::balancer(network)])
-        .collect();
+    let mut balancers = vec![manual::balancer(network)];
+    for scenario in scenarios {
+        let shapes = scenario.shapes(network)?.into_iter();
+        let balanced = shapes.filter(|shape| !shape.has_virtual_address);
+        balancers.extend(balanced.map(|shape| shape.balancer()));
+    }
     let mut inventory = inventory::default(&inputs.binaries).await?;
+    let pinned = versions::pinned()?;
+    let previous = versions::previous()?;
     for other in [
-        versions::patch_after(&version)?,
-        versions::next_minor()?,
-        version,
-        earlier_releases::IMAGE.to_owned(),
+        versions::patch_after(&pinned)?,
+        versions::patch_after(&previous)?,
+        format!("{previous}-{}", earlier_releases::IMAGE),
+        pinned,
+        previous,
     ] {
         inventory::add_image(&mut inventory, &other)?;
     }
@@ -172,12 +161,7 @@ async fn run_one(
     options: &Options,
     progress: &Progress,
 ) -> Result<bool> {
-    let version = versions::pinned()?;
-    let shapes: Vec<_> = scenario
-        .clusters
-        .iter()
-        .map(|cluster| cluster.shape(&version, environment.network))
-        .collect();
+    let shapes = scenario.shapes(environment.network)?;
     let started = Instant::now();
     let context = ScenarioContext {
         environment,

@@ -4,9 +4,12 @@ use anyhow::Result;
 use environment::{
     Environment,
     cluster::{BootFormat, NAMESPACE, Shape, Source},
+    inventory,
     network::{Guests, Network},
+    versions,
 };
 use futures::future::LocalBoxFuture;
+pub use xtask::scenarios::When;
 use xtask::{needs::Need, progress::Progress};
 
 use super::options::Options;
@@ -36,6 +39,23 @@ pub struct Cluster {
     pub namespace: &'static str,
     pub endpoint: Endpoint,
     pub source: Source,
+    pub kubernetes: Kubernetes,
+}
+
+/// The version with which a cluster begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kubernetes {
+    Pinned,
+    /// The minor version before, for upgrades and earlier releases.
+    Previous,
+}
+
+impl Scenario {
+    /// Returns its clusters in the network of an environment.
+    pub fn shapes(&self, network: Network) -> Result<Vec<Shape>> {
+        let clusters = self.clusters.iter();
+        clusters.map(|cluster| cluster.shape(network)).collect()
+    }
 }
 
 /// What serves the address of a cluster's API server.
@@ -77,20 +97,6 @@ impl Variant {
     }
 }
 
-/// The test runs that include a variant.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum When {
-    /// Every full run, and `--quick` too.
-    Quick,
-    /// Every full run. With sandbox guests, this is only for what depends on real nodes.
-    Always,
-    /// `--soak`, and one of these in each run of CI. The variant has passed in less than five
-    /// minutes, and needs no long build.
-    InTurn,
-    /// Only `--soak`, because the variant takes too long for CI.
-    Soak,
-}
-
 /// What the function of a scenario works with.
 pub struct ScenarioContext<'a> {
     pub environment: &'a mut Environment,
@@ -110,6 +116,7 @@ impl Cluster {
         namespace: "clusters",
         endpoint: Endpoint::VirtualAddress,
         source: Source::Class,
+        kubernetes: Kubernetes::Pinned,
     };
 
     /// For a scenario that edits the objects which the class derives, or needs what it lacks.
@@ -129,20 +136,26 @@ impl Cluster {
         ..Self::PLAIN
     };
 
-    /// Returns the cluster with a Kubernetes version, in the network of an environment.
-    pub fn shape(&self, version: &str, network: Network) -> Shape {
-        Shape {
+    fn shape(&self, network: Network) -> Result<Shape> {
+        let mut vm_template = inventory::IMAGE.to_owned();
+        let mut version = versions::pinned()?;
+        if self.kubernetes == Kubernetes::Previous {
+            version = versions::previous()?;
+            vm_template = format!("{vm_template}-{version}");
+        }
+        Ok(Shape {
             name: format!("c{}", self.index),
             namespace: self.namespace.to_owned(),
             index: self.index,
             control_plane: self.control_plane,
             workers: self.workers,
-            version: version.to_owned(),
+            version,
+            vm_template,
             boot: self.boot,
             source: self.source,
             has_virtual_address: self.endpoint == Endpoint::VirtualAddress
                 && network.guests != Guests::Memory,
             network,
-        }
+        })
     }
 }

@@ -3,19 +3,10 @@
 
 use std::{
     fs,
-    num::NonZeroU32,
-    path::PathBuf,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Error, Result, ensure};
-use dcs_adapter::{
-    check::{Finding, Severity, TrialOptions, create},
-    secret::Secret,
-    service::Service,
-    session::Sessions,
-    vrm::Rate,
-};
+use anyhow::{Context, Result, ensure};
 use environment::{Environment, cluster::Shape, inventory, steps, vm_template, wait};
 use kube::ResourceExt;
 use reqwest::Method;
@@ -23,11 +14,15 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use xtask::{paths, progress::Progress};
 
-use super::{doctor, mistakes::kubectl};
+use super::{
+    doctor,
+    mistakes::kubectl,
+    site_check::{self, Severity, media_directory},
+};
 use crate::invariants;
 
 const DIFFERENCES: &str = "e2e/dcs-simulator/tests/rest/differences.yaml";
-/// Time within which the check and `why` must name the step.
+/// Time within which `why` must name the step.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Number of addresses for workers. Each difference adds a worker.
 const POOL_SIZE: u8 = 21;
@@ -45,47 +40,6 @@ struct Difference {
     lasts: u64,
     replace: bool,
     remains: bool,
-}
-
-fn media_directory() -> PathBuf {
-    paths::image_share().join("media")
-}
-
-/// Gives the VM of a check an address that the only control plane machine does not need.
-pub fn guest(shape: &Shape) -> create::GuestOptions {
-    create::GuestOptions {
-        address: shape.control_plane_addresses().pop(),
-        mask: Some(16),
-        boot_timeout: 20,
-        // The address is on loopback, where the SSH server of this computer would answer.
-        probe_port: 1,
-        ..create::GuestOptions::default()
-    }
-}
-
-/// Runs `check --create` with the Secret among the objects of a cluster.
-pub async fn check(
-    environment: &Environment,
-    objects: &[Value],
-    options: &TrialOptions,
-) -> Result<Vec<Finding>> {
-    let secret = objects.iter().find(|object| object["kind"] == "Secret");
-    let secret = Secret::parse(&secret.context("no Secret")?.to_string()).map_err(Error::msg)?;
-    let rate = Rate::per_second(NonZeroU32::try_from(100)?);
-    let sessions = Sessions::new(fs::read_to_string(&environment.site.ca)?, false, rate);
-    let service = Service::new(sessions.with_media_directory(media_directory()));
-    let mut found = Vec::new();
-    let run = create::run(&service, secret.session, options, |finding| {
-        found.push(finding);
-    });
-    tokio::time::timeout(LIMIT, run)
-        .await
-        .context("the check has not ended")?;
-    // With guests, the simulator detaches no volumes from running VMs.
-    found.retain(|finding| {
-        finding.subject != "detach volume" || finding.severity != Severity::Warning
-    });
-    Ok(found)
 }
 
 /// Uses the first cluster for uploads, and the second one for a share.
@@ -176,15 +130,13 @@ async fn compare(
     progress: &Progress,
 ) -> Result<()> {
     change_site(environment, difference).await?;
-    let options = TrialOptions {
-        template: Some(inventory::IMAGE.into()),
-        folder: Some("kubernetes".into()),
-        datastore_cluster: Some("dsc-kubernetes".into()),
-        port_group: Some("dvs-kubernetes/pg-nodes".into()),
-        guest: guest(shape),
-        ..TrialOptions::default()
-    };
-    let found = check(environment, objects, &options).await?;
+    let placement = [
+        format!("--template={}", inventory::IMAGE),
+        "--folder=kubernetes".to_owned(),
+        "--datastore-cluster=dsc-kubernetes".to_owned(),
+        "--port-group=dvs-kubernetes/pg-nodes".to_owned(),
+    ];
+    let found = site_check::run(environment, shape, objects, &placement).await?;
     let first = found
         .iter()
         .find(|finding| finding.severity != Severity::Ok);

@@ -8,7 +8,7 @@ use super::{
     earlier_releases, external, first_workload, flavors, gitops, guards, in_place, installer,
     kubernetes_tests, lifecycle, lost_quorum, machine_pool, manual, mistakes, neighbours, outages,
     outdated, qemu, recovery, remediation, rotation, rough,
-    scenario::{Cluster, Endpoint, Scenario, Variant, When},
+    scenario::{Cluster, Endpoint, Kubernetes, Scenario, Variant, When},
     self_hosted, site_differences, takeover, teams, upgrade,
     upstream::{self, Spec},
     virtual_address, volumes,
@@ -59,6 +59,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 60,
             control_plane: 3,
             workers: 2,
+            kubernetes: Kubernetes::Previous,
             ..Cluster::TEMPLATE
         }],
         variants: &[Variant::memory(When::InTurn).needing(&[Need::InMemoryProvider])],
@@ -151,7 +152,7 @@ pub const SCENARIOS: &[Scenario] = &[
         function: one_cluster!(chinese_names::run),
     },
     Scenario {
-        name: "the newest Kubernetes is traced, and updated in place",
+        name: "a cluster is traced, and updated in place",
         clusters: &[Cluster {
             index: 39,
             control_plane: 3,
@@ -178,9 +179,10 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 14,
             control_plane: 3,
             workers: 1,
+            kubernetes: Kubernetes::Previous,
             ..Cluster::PLAIN
         }],
-        variants: &[Variant::sandbox(When::Soak).needing(&[Need::NextKubernetes])],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::PreviousKubernetes])],
         function: all_clusters!(upgrade::run),
     },
     Scenario {
@@ -191,12 +193,13 @@ pub const SCENARIOS: &[Scenario] = &[
             workers: 1,
             namespace: "air-gap",
             endpoint: Endpoint::LoadBalancer,
+            kubernetes: Kubernetes::Previous,
             ..Cluster::CLASS
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[
             Need::AddOns,
             Need::Registry,
-            Need::NextKubernetes,
+            Need::PreviousKubernetes,
         ])],
         function: one_cluster!(air_gap::run),
     },
@@ -448,6 +451,17 @@ pub const SCENARIOS: &[Scenario] = &[
         function: one_cluster!(qemu::node_image),
     },
     Scenario {
+        name: "QEMU: the node image enforces NetworkPolicies, and their add-on is upgraded",
+        clusters: &[Cluster {
+            index: 54,
+            control_plane: 1,
+            workers: 1,
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns, Need::NodeImage])],
+        function: one_cluster!(qemu::network_policies),
+    },
+    Scenario {
         name: "QEMU: a sandbox joins on a Debian host with cgroup v2 and swap",
         clusters: &[Cluster {
             index: 68,
@@ -528,6 +542,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
+                kubernetes: Kubernetes::Previous,
                 ..Cluster::CLASS
             },
             Cluster {
@@ -535,6 +550,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
+                kubernetes: Kubernetes::Previous,
                 ..Cluster::CLASS
             },
             Cluster {
@@ -542,6 +558,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
+                kubernetes: Kubernetes::Previous,
                 ..Cluster::CLASS
             },
             Cluster {
@@ -549,6 +566,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "plans",
+                kubernetes: Kubernetes::Previous,
                 ..Cluster::CLASS
             },
         ],
@@ -563,6 +581,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "drawn",
+                kubernetes: Kubernetes::Previous,
                 ..Cluster::CLASS
             },
             Cluster {
@@ -570,6 +589,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "drawn",
+                kubernetes: Kubernetes::Previous,
                 ..Cluster::CLASS
             },
             Cluster {
@@ -577,6 +597,7 @@ pub const SCENARIOS: &[Scenario] = &[
                 control_plane: 1,
                 workers: 1,
                 namespace: "drawn",
+                kubernetes: Kubernetes::Previous,
                 ..Cluster::CLASS
             },
         ],
@@ -642,9 +663,10 @@ pub const SCENARIOS: &[Scenario] = &[
             control_plane: 1,
             workers: 1,
             namespace: "edits",
+            kubernetes: Kubernetes::Previous,
             ..Cluster::CLASS
         }],
-        variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns, Need::NextKubernetes])],
+        variants: &[Variant::sandbox(When::Soak).needing(&[Need::AddOns, Need::PreviousKubernetes])],
         function: one_cluster!(class::edits::run),
     },
     Scenario {
@@ -802,6 +824,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 18,
             control_plane: 3,
             workers: 1,
+            kubernetes: Kubernetes::Previous,
             ..Cluster::PUBLISHED
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::EarlierReleases])],
@@ -813,6 +836,7 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 45,
             control_plane: 3,
             workers: 1,
+            kubernetes: Kubernetes::Previous,
             ..Cluster::PUBLISHED
         }],
         variants: &[Variant::memory(When::Soak).needing(&[Need::EarlierReleases])],
@@ -824,9 +848,14 @@ pub const SCENARIOS: &[Scenario] = &[
             index: 46,
             control_plane: 1,
             workers: 1,
+            kubernetes: Kubernetes::Previous,
             ..Cluster::PUBLISHED
         }],
-        variants: &[Variant::sandbox(When::Soak).needing(&[Need::Backup, Need::EarlierReleases])],
+        variants: &[Variant::sandbox(When::Soak).needing(&[
+            Need::Backup,
+            Need::EarlierReleases,
+            Need::PreviousKubernetes,
+        ])],
         function: one_cluster!(earlier_releases::with_operations),
     },
     Scenario {

@@ -378,7 +378,7 @@ impl Team {
                 format!("system:serviceaccounts:{}", self.shape.namespace),
             ),
             ("blue", self.shape.namespace.clone()),
-            (manual::VM_TEMPLATE, "basalt-node".to_owned()),
+            (manual::vm_template()?.leak(), "basalt-node".to_owned()),
             ("authUser=capi", "authUser=basalt".to_owned()),
             ("https://10.0.0.1:7443", environment.network.endpoint()),
             (

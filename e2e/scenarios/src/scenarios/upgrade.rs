@@ -29,10 +29,9 @@ const KEPT: &str = "kept";
 const WRITE: &str = "mountpoint /var/data && hostname >/var/data/owner";
 const COMPARE: &str = "mountpoint /var/data && hostname | diff - /var/data/owner";
 
-/// Returns the version of the etcd that comes with it.
+/// Returns the version of the etcd of the pinned Kubernetes.
 fn etcd_version() -> Result<String> {
-    Ok(toolchain::etcd::NEXT
-        .version()?
+    Ok(toolchain::version_of("etcd")?
         .trim_start_matches('v')
         .to_owned())
 }
@@ -46,7 +45,7 @@ pub async fn run(
     for shape in shapes {
         let old = shape;
         let shape = &Shape {
-            version: versions::next_minor()?,
+            version: versions::pinned()?,
             ..shape.clone()
         };
         steps::apply_as_user(environment, &clusterctl::with_persistent_disks(old)?).await?;

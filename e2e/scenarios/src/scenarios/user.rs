@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use environment::{Environment, backup, cluster::Shape, process::Process, providers::BACKUP, wait};
 use tokio::process::Command;
-use xtask::{paths, progress::Progress};
+use xtask::progress::Progress;
 
 use super::manual;
 
@@ -89,7 +89,7 @@ impl<'a> User<'a> {
     pub fn commands(&self, text: &str) -> Result<String> {
         let mut found = None;
         for page in PAGES {
-            let page = fs::read_to_string(paths::workspace().join(page))?;
+            let page = manual::read(page)?;
             found = found.or(manual::blocks(&page)
                 .find(|(_, block)| block.contains(text))
                 .map(|(_, block)| block.to_owned()));

@@ -50,12 +50,12 @@ pub fn create(store: &Path, root: &Path, bin: &Path, kubernetes: &[(String, &Pat
         let version = printed
             .lines()
             .find_map(|line| line.strip_prefix("etcd Version: "));
-        store.add(
-            "etcd",
-            Some(version.context("etcd does not print its version")?),
-            &[],
-            etcd(&server),
-        )?;
+        let version = version.context("etcd does not print its version")?;
+        // kubeadm and manifests name several patch releases, with and without `v`.
+        for prefix in ["", "v"] {
+            let series = format!("{prefix}{}.", xtask::pins::series(version));
+            store.add("etcd", Some(&series), &[], etcd(&server))?;
+        }
     }
     store.add("etcd", None, &[], etcd(&bin.join("etcd")))?;
     store.add(

@@ -50,7 +50,7 @@ const BINARIES: &[&str] = &[
 const OPTIONAL: &[&str] = &["ctr", "etcdctl", "flanneld"];
 
 /// Must be increased if the build changes, but not its inputs.
-const BUILD_VERSION: &str = "2";
+const BUILD_VERSION: &str = "3";
 
 /// Options of `image build`.
 #[derive(Debug, clap::Args)]
@@ -59,9 +59,12 @@ pub struct BuildArgs {
     #[arg(long, value_name = "DIR")]
     pub toolchain_bin: PathBuf,
     /// Directory with the programs of another Kubernetes version, for VM templates whose name ends
-    /// with it. If it contains etcd, the registry has that under its own version
+    /// with it. If it contains etcd, the registry has that for all tags of its minor version
     #[arg(long, alias = "previous-kubernetes", value_name = "DIR")]
     pub other_kubernetes: Option<PathBuf>,
+    /// A runc that needs no libraries [default: that of Debian]
+    #[arg(long, value_name = "FILE")]
+    pub runc: Option<PathBuf>,
     /// Directory for built images, as for `serve --image-dir`
     #[arg(long, value_name = "DIR")]
     pub cache: PathBuf,
@@ -241,16 +244,16 @@ fn key(args: &BuildArgs) -> Result<String> {
     let optional = OPTIONAL
         .iter()
         .filter(|name| args.toolchain_bin.join(name).exists());
-    for (bin, name) in BINARIES
+    let programs = BINARIES
         .iter()
         .chain(optional)
         .map(|name| (&args.toolchain_bin, name))
         .chain(others)
-    {
-        let path = bin.join(name);
+        .map(|(bin, name)| bin.join(name));
+    for path in programs.chain(args.runc.clone()) {
         let mut file = fs::File::open(&path)
             .with_context(|| format!("the toolchain has no {}", path.display()))?;
-        context.update(name.as_bytes());
+        context.update(path.file_name().unwrap_or_default().as_encoded_bytes());
         loop {
             let read = file.read(&mut buffer)?;
             if read == 0 {

@@ -227,6 +227,9 @@ pub fn create(base: &Path, root: &Path, args: &BuildArgs) -> Result<()> {
         fs::create_dir_all(root.join(dir))?;
     }
     install_programs(&args.toolchain_bin, "", root)?;
+    if let Some(runc) = &args.runc {
+        fs::copy(runc, root.join("usr/sbin/runc")).context("cannot copy runc")?;
+    }
     for file in FILES {
         write(
             &root.join(file.path),

@@ -21,7 +21,8 @@ pub struct StoredImage {
     /// Last element of its repository. The others are ignored.
     pub name: String,
     /// Kubernetes version of its programs. Tags must have this version, and can have a suffix.
-    /// Images without a version have all tags.
+    /// A version that ends with a dot stands for all its patch releases. Images without a version
+    /// have all tags.
     pub version: Option<String>,
     /// Digest of the manifest, `sha256:<hex>`.
     pub manifest: String,
@@ -32,7 +33,8 @@ impl StoredImage {
     pub fn has_tag(&self, tag: &str) -> bool {
         self.version.as_deref().is_none_or(|version| {
             tag.strip_prefix(version).is_some_and(|rest| {
-                !rest.starts_with(|next: char| next.is_ascii_digit() || next == '.')
+                version.ends_with('.')
+                    || !rest.starts_with(|next: char| next.is_ascii_digit() || next == '.')
             })
         })
     }
@@ -154,6 +156,11 @@ mod tests {
         for tag in ["v1.36.31", "v1.36.4", "v1.36", "v1.36.3.1", "latest", ""] {
             assert!(!image.has_tag(tag), "{tag}");
         }
+        let series = StoredImage {
+            version: Some("3.6.".into()),
+            ..image.clone()
+        };
+        assert!(series.has_tag("3.6.8-0") && !series.has_tag("3.7.0-0"));
         assert!(
             StoredImage {
                 version: None,

@@ -135,7 +135,7 @@ async fn follow_outside(
 
 /// Waits until the machines, kube-proxy and CoreDNS have the versions of the new kubeadm.
 async fn wait_for_upgrade(environment: &mut Environment, user: &User<'_>) -> Result<()> {
-    let version = versions::next_minor()?;
+    let version = versions::pinned()?;
     let stage = user.progress.stage(format!("upgrade to {version}"));
     let list = format!(
         "./kubeadm-{version} config images list --kubernetes-version {version} | grep -v pause"

@@ -52,10 +52,11 @@ pub async fn provide(environment: &mut Environment, user: &User<'_>, registry: &
             file_of_core(environment, file)?,
         )?;
     }
-    let cert_manager = release.join("cert-manager/v1.21.1");
+    let version = toolchain::version_of("cert-manager")?;
+    let cert_manager = release.join("cert-manager").join(&version);
     let pod = json!({
         "spec": {
-            "containers": [{"name": "controller", "image": format!("{CERT_MANAGER}:v1.21.1")}],
+            "containers": [{"name": "controller", "image": format!("{CERT_MANAGER}:{version}")}],
         },
     });
     let deployment =
@@ -66,18 +67,11 @@ pub async fn provide(environment: &mut Environment, user: &User<'_>, registry: &
         deployment.to_string(),
     )?;
 
-    let next = (
-        versions::next_minor()?,
-        toolchain::next_kubernetes(user.progress)?,
-    );
-    for (version, programs) in [
-        (user.shape.version.clone(), environment.toolchain.clone()),
-        next,
-    ] {
-        symlink(
-            programs.join("kubeadm"),
-            user.dir.join(format!("kubeadm-{version}")),
-        )?;
-    }
+    let previous = toolchain::previous_kubernetes(user.progress)?;
+    symlink(previous.join("kubeadm"), user.dir.join("kubeadm"))?;
+    symlink(
+        environment.toolchain.join("kubeadm"),
+        user.dir.join(format!("kubeadm-{}", versions::pinned()?)),
+    )?;
     Ok(fs::write(user.dir.join("app.yaml"), workload::WEB)?)
 }

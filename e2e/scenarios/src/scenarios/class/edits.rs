@@ -8,9 +8,10 @@ use environment::{
     versions, wait,
 };
 use tokio::process::Command;
-use xtask::{paths, progress::Progress};
+use xtask::{progress::Progress, toolchain};
 
 use super::file::{self, ClusterFile};
+use crate::scenarios::manual;
 
 const WORKLOAD: &str = include_str!("../first_workload.yaml");
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -56,16 +57,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         "{node} pulls images with {hosts}"
     );
 
-    edit(&file, "clusters", "version: v1.37").await?;
-    file.change().await?;
-    let kubelets = file
-        .expect("get machines --output jsonpath={..kubeletVersion}", 0)
-        .await?;
-    let next = versions::next_minor()?;
-    ensure!(
-        kubelets.split(' ').all(|version| version == next),
-        "the kubelets are {kubelets}"
-    );
+    upgrade(&file).await?;
     ensure!(
         response(shape).await? == data,
         "the volume has lost its data"
@@ -78,6 +70,47 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     file::delete_all(environment, slice::from_ref(shape), progress).await
 }
 
+/// Gives etcd the release that its upgrade needs, and then Kubernetes the pinned version.
+async fn upgrade(file: &ClusterFile<'_>) -> Result<()> {
+    const CURE: &str = "set `etcd` in the item of `versions`";
+    let diagnose = async || anyhow::Ok(file.kubectl("basalt doctor --network").await?.output);
+    let diagnosis = diagnose().await?;
+    ensure!(diagnosis.contains(CURE), "{diagnosis}");
+    edit(file, "clusters", "+        etcd:").await?;
+    file.change().await?;
+    let diagnosis = diagnose().await?;
+    ensure!(!diagnosis.contains(CURE), "{diagnosis}");
+    ensure_etcd(file, "etcd-3.6").await?;
+
+    let next = versions::pinned()?;
+    edit(file, "clusters", &format!("version: {next}")).await?;
+    file.change().await?;
+    let kubelets = file
+        .expect("get machines --output jsonpath={..kubeletVersion}", 0)
+        .await?;
+    ensure!(
+        kubelets.split(' ').all(|version| version == next),
+        "the kubelets are {kubelets}"
+    );
+    ensure_etcd(file, "etcd").await
+}
+
+/// Fails unless the only member runs the program of this directory of the toolchain.
+async fn ensure_etcd(file: &ClusterFile<'_>, folder: &str) -> Result<()> {
+    let kubectl = Kubectl::new(file.environment, file.shape).await?;
+    let pod = kubectl
+        .line("get pods --namespace=kube-system --selector=component=etcd --output=name")
+        .await?;
+    let printed = kubectl
+        .line(&format!(
+            "exec --namespace=kube-system {pod} -- etcd --version"
+        ))
+        .await?;
+    let expected = toolchain::version_of(folder)?.replace('v', "etcd Version: ");
+    ensure!(printed.contains(&expected), "{pod} runs {printed}");
+    Ok(())
+}
+
 /// Makes the first edit of a page that contains a text.
 async fn edit(file: &ClusterFile<'_>, page: &str, text: &str) -> Result<()> {
     let mut bash = Command::new("bash");
@@ -88,7 +121,7 @@ async fn edit(file: &ClusterFile<'_>, page: &str, text: &str) -> Result<()> {
 
 /// Returns the command for that edit, in the directory of the file.
 pub fn command(shape: &Shape, page: &str, text: &str) -> Result<String> {
-    let page = fs::read_to_string(paths::workspace().join(format!("docs/{page}.md")))?;
+    let page = manual::read(&format!("docs/{page}.md"))?;
     let diff = page
         .split("```")
         .filter_map(|block| block.strip_prefix("diff\n"))

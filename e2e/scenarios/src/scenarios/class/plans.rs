@@ -13,7 +13,7 @@ use xtask::{
     paths,
     progress::Progress,
     releases,
-    repository::{CLASS, CLASS_FILE},
+    repository::{self, CLASS_FILE},
 };
 
 use super::{
@@ -66,7 +66,7 @@ pub async fn run(
     apply_class(environment, first, &released_class()?).await?;
     let mut applied = all(files.iter().enumerate().map(create_and_follow)).await?;
     let before = derived_objects(&files[0]).await?;
-    apply_class(environment, first, CLASS).await?;
+    apply_class(environment, first, &repository::class()?).await?;
     for file in &files {
         file.apply(0).await?;
     }
@@ -181,7 +181,7 @@ async fn names_conflict(file: &ClusterFile<'_>) -> Result<()> {
 
 /// Starts an upgrade with a VM template that was never built, and follows the runbook.
 async fn give_up_upgrade(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()> {
-    let next = versions::next_minor()?;
+    let next = versions::pinned()?;
     let edit = Edit::deserialize(json!({
         "cluster": {"spec": {"topology": {"version": next}}},
         "variables": {"versions": [{"kubernetes": next, "vmTemplate": "never-built"}]},
@@ -192,7 +192,7 @@ async fn give_up_upgrade(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()
     ensure!(why.contains(RUNBOOK), "{why}");
 
     file.write(applied)?;
-    let page = fs::read_to_string(paths::workspace().join("docs/runbooks.md"))?;
+    let page = manual::read("docs/runbooks.md")?;
     let (_, section) = page
         .split_once(&format!("## {RUNBOOK}"))
         .context("no runbook")?;
@@ -266,9 +266,7 @@ mod tests {
 
     #[test]
     fn each_variable_is_changed_in_a_case() {
-        let class =
-            fs::read_to_string(paths::workspace().join("infra-dcs/templates/basalt-v1.yaml"))
-                .unwrap();
+        let class = repository::class().unwrap();
         let objects = manifests::documents(&class).unwrap();
         let class = objects
             .iter()

@@ -130,6 +130,9 @@
 - {variables: {placement: {isoDatastore: ds-san-1}}, shows: ['"cdRomDatastoreName":"ds-san-1"']}
 ---
 - {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.6}]}, shows: [v1.14.6]}
+- {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.6, etcd: 3.7.1-0}]}, shows: [3.7.1-0]}
+- variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.6, etcd: 3.6.16-0}]}
+  warned: members of 3.6 cannot join
 - variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.13.1}]}
   warned: if CoreDNS v1.14.6 runs
 - {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.2}]}, shows: [v1.14.2]}

@@ -108,9 +108,13 @@ async fn write_files(environment: &Environment, shape: &Shape, files: &Path) -> 
         "systemd": {"units": [{"name": "join.service", "enabled": true, "contents": unit}]},
     })
     .to_string();
-    let content = [("config.ign", ignition.as_bytes())];
-    let medium = dcs_adapter::iso::write("ignition", "ignition", &content)?;
-    Ok(fs::write(files.join("medium.iso"), medium)?)
+    let content = files.with_file_name("medium");
+    fs::create_dir_all(content.join("ignition"))?;
+    fs::write(content.join("ignition/config.ign"), ignition)?;
+    let mut write = Command::new("genisoimage");
+    write.args(["-quiet", "-J", "-V", "ignition", "-o"]);
+    write.arg(files.join("medium.iso")).arg(content);
+    process::output(&mut write, None).await.map(drop)
 }
 
 /// Starts the VM with three disks: its system, the files in `dir`, and the guest image.

@@ -5,17 +5,18 @@ mod flux;
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use dcs_controller::records::requests::RELEASE_ENTRIES;
 use environment::{Environment, cluster::Shape, edit, example, kinds, steps, tree, versions, wait};
 use kube::{
     ResourceExt,
     api::{Patch, PatchParams},
 };
 use serde_json::{Value, json};
-use xtask::{progress::Progress, repository::CLASS};
+use xtask::{progress::Progress, repository};
 
 use self::flux::Flux;
 use crate::invariants;
+
+const RELEASE_ENTRIES: &str = "infrastructure.cluster.x-k8s.io/release-entries";
 
 const TIMEOUT: Duration = Duration::from_secs(200);
 
@@ -34,7 +35,9 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     let flux = Flux::start(environment, progress).await?;
 
     let stage = progress.stage("Flux: the class, which the next commit prunes");
-    let revision = flux.commit(&example::in_namespace(CLASS, &shape)?).await?;
+    let revision = flux
+        .commit(&example::in_namespace(&repository::class()?, &shape)?)
+        .await?;
     stage.done(flux.wait(&revision, true).await?);
 
     let stage = progress.stage("Flux: create");

@@ -1,7 +1,6 @@
 //! Situations in which one guard could defeat another, or block ordinary work.
 
 use anyhow::{Context, Result, ensure};
-use dcs_controller::records::disks::DiskKey;
 use environment::{process, providers::DCS, steps, versions, wait};
 use kube::ResourceExt;
 use reqwest::Method;
@@ -121,8 +120,10 @@ async fn replace_worker(world: &mut World<'_>) -> Result<()> {
 
 async fn foreign_volume(world: &mut World<'_>) -> Result<()> {
     let pool = world.get(WORKER_POOL).await?;
-    let name = DiskKey::new(text(&pool["spec"]["pool"][1], "ip")?, 0)
-        .volume_name(text(&pool["metadata"], "name")?);
+    // The name that the provider gives the disk in slot 0 of that entry.
+    let disk = format!("{}/0", text(&pool["spec"]["pool"][1], "ip")?);
+    let hash = crypto::pki::sha256(disk.as_bytes());
+    let name = format!("{}-{hash:.8}", text(&pool["metadata"], "name")?);
     let volume = json!({
         "name": name, "quantityGB": 10, "indepDisk": true, "persistentDisk": true, "type": "normal",
         "datastoreUrn": pool["status"]["persistentDiskStatus"][0]["datastoreUrn"],

@@ -1,4 +1,4 @@
-//! A control plane of the newest Kubernetes is created while traces are collected. Core Cluster API
+//! A control plane is created while traces are collected. Core Cluster API
 //! and a runtime extension then update its machines in place, despite crashes, and a change that
 //! the extension cannot make replaces one.
 
@@ -72,10 +72,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         .restart_managers(&[CORE], &arguments("InPlaceUpdates=true,RuntimeSDK=true"))
         .await?;
     let result = async {
-        let shape = &Shape {
-            version: versions::next_minor()?,
-            ..shape.clone()
-        };
         create(environment, shape, &extension, progress).await?;
         collector.check(shape, progress).await?;
         update(environment, shape, &extension, progress).await?;
@@ -100,11 +96,6 @@ async fn create(
     progress: &Progress,
 ) -> Result<()> {
     let mut objects = shape.objects()?;
-    for object in &mut objects {
-        if let Some(name) = object.pointer_mut("/spec/template/spec/vmTemplateName") {
-            *name = json!(format!("basalt-node-{}", shape.version));
-        }
-    }
     objects.push(extension.config.clone());
     steps::apply_as_user(environment, &objects).await?;
     steps::available(environment, shape, progress).await?;

@@ -2,6 +2,7 @@
 //! server on loopback offers under upstream's paths.
 
 use std::{
+    collections::BTreeSet,
     fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
@@ -44,10 +45,10 @@ impl Kubernetes {
         })
     }
 
-    pub fn next(progress: &Progress) -> Result<Self> {
+    pub fn previous(progress: &Progress) -> Result<Self> {
         Ok(Self {
-            version: versions::next_minor()?,
-            programs: toolchain::next_kubernetes(progress)?,
+            version: versions::previous()?,
+            programs: toolchain::previous_kubernetes(progress)?,
         })
     }
 
@@ -149,16 +150,18 @@ async fn publish(environment: &Environment, kubernetes: &Kubernetes, root: &Path
         symlink(file, root.join(path))?;
     }
 
-    let version = version_of("etcd")?;
-    let directory = root.join(format!(
-        "github.com/etcd-io/etcd/releases/download/{version}"
-    ));
-    fs::create_dir_all(&directory)?;
-    let script = r#"mkdir $0; cp "$1" $0; tar -czf $0.tar.gz $0; sha256sum *.gz > SHA256SUMS"#;
-    let mut pack = Command::new("sh");
-    pack.args(["-ec", script, &format!("etcd-{version}-linux-amd64")])
-        .arg(program("etcd"));
-    process::output(pack.current_dir(directory), None).await?;
+    // An earlier release of Basalt asks for the etcd of the previous Kubernetes.
+    for server in BTreeSet::from([program("etcd"), kubernetes.programs.join("etcd")]) {
+        let script = r#"version=v$("$0" --version | sed -n 's/^etcd Version: //p')
+            name=etcd-$version-linux-amd64
+            mkdir -p $version/$name; cd $version; cp "$0" $name
+            tar -czf $name.tar.gz $name; sha256sum *.gz > SHA256SUMS"#;
+        let directory = root.join("github.com/etcd-io/etcd/releases/download");
+        fs::create_dir_all(&directory)?;
+        let mut pack = Command::new("sh");
+        pack.args(["-ec", script]).arg(server);
+        process::output(pack.current_dir(directory), None).await?;
+    }
 
     let on_github = |owner: &str, project: &str, files: &[(&str, Vec<u8>)]| -> Result<()> {
         let version = version_of(project)?;

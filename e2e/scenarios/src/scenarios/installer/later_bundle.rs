@@ -34,7 +34,7 @@ pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
 
 async fn install(workstation: &Workstation<'_>) -> Result<()> {
     let first = releases::first_with_bundle(workstation.progress)?;
-    let kubernetes = Kubernetes::pinned(workstation.environment)?;
+    let kubernetes = Kubernetes::previous(workstation.progress)?;
     workstation.receive_bundle(&first, &kubernetes).await?;
     let commands = format!(
         "tar --extract --file {ARCHIVE}

@@ -34,5 +34,10 @@ macro_rules! installation {
 
 pub const VARIANT: Variant = installation!();
 pub const VOLUMES: Variant = installation!(Need::Volumes);
-pub const YEARS: Variant = installation!(Need::FirstBundle, Need::Minio, Need::NextKubernetes);
-pub const LATER_BUNDLE: Variant = installation!(Need::FirstBundle, Need::Minio, Need::Backup);
+pub const YEARS: Variant = installation!(Need::FirstBundle, Need::Minio, Need::PreviousKubernetes);
+pub const LATER_BUNDLE: Variant = installation!(
+    Need::FirstBundle,
+    Need::Minio,
+    Need::Backup,
+    Need::PreviousKubernetes
+);

@@ -6,7 +6,6 @@ use anyhow::{Context, Result, ensure};
 use environment::{mirror::Mirror, wait};
 use reqwest::Method;
 use serde_json::json;
-use xtask::paths;
 
 use super::workstation::Workstation;
 use crate::scenarios::{manual, minio, outages::text};
@@ -23,7 +22,7 @@ pub async fn shell(workstation: &Workstation<'_>, commands: &str) -> Result<Stri
 
 /// Returns the block of `docs/installer.md` that has a text.
 pub fn block_with(text: &str) -> Result<String> {
-    let page = fs::read_to_string(paths::workspace().join("docs/installer.md"))?;
+    let page = manual::read("docs/installer.md")?;
     let found = manual::blocks(&page).find(|(_, block)| block.contains(text));
     Ok(format!(
         ". prod/env\n{}",

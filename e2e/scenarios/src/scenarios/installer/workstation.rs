@@ -99,10 +99,7 @@ impl<'a> Workstation<'a> {
             ("10.0.0.3", String::new()),
             (": 10.0.1.", format!(": {prefix}")),
         ];
-        let page = manual::replace(
-            &fs::read_to_string(paths::workspace().join("docs/first-cluster.md"))?,
-            &values,
-        );
+        let page = manual::replace(&manual::read("docs/first-cluster.md")?, &values);
         let dialogue = format!(
             "Password of basalt at the site: {0}\n\
              Password of pusher at the registry: {1}\n\

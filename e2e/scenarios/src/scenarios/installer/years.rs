@@ -7,9 +7,9 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use environment::{Environment, mirror::Mirror, wait};
+use environment::{Environment, mirror::Mirror, versions, wait};
 use serde_json::json;
-use xtask::{paths, progress::Progress, releases};
+use xtask::{progress::Progress, releases};
 
 use super::{
     bundle::{self, Kubernetes},
@@ -20,7 +20,7 @@ use super::{
     },
     workstation::{ARCHIVE, Workstation, ensure_no_processes},
 };
-use crate::scenarios::{minio, outages::in_portal, private_registry::Login, seeds};
+use crate::scenarios::{manual, minio, outages::in_portal, private_registry::Login, seeds};
 
 #[derive(Debug)]
 enum Case {
@@ -66,8 +66,11 @@ pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
     workstation.ensure_site_is_as_before().await
 }
 
-/// The providers are those of the current bundle.
+/// The providers are those of the current release, and Kubernetes is the previous one.
 async fn install_with_first_installer(workstation: &Workstation<'_>) -> Result<()> {
+    let release = bundle::current_release(workstation.environment);
+    let previous = Kubernetes::previous(workstation.progress)?;
+    workstation.receive_bundle(&release, &previous).await?;
     workstation
         .run(&format!("tar --extract --file {ARCHIVE}"))
         .await?;
@@ -95,7 +98,7 @@ async fn gets_backups_and_protection(workstation: &Workstation<'_>) -> Result<()
 
 /// The first installer has applied a class without this add-on.
 async fn add_metrics_server(workstation: &Workstation<'_>) -> Result<()> {
-    let page = fs::read_to_string(paths::workspace().join("docs/add-ons.md"))?;
+    let page = manual::read("docs/add-ons.md")?;
     let labels: String = page
         .lines()
         .filter_map(|line| line.strip_prefix('+'))
@@ -193,8 +196,8 @@ async fn rotation(workstation: &Workstation<'_>) -> Result<()> {
 
 /// A later bundle brings the next minor version of Kubernetes.
 async fn upgrade(workstation: &Workstation<'_>) -> Result<()> {
-    let old = Kubernetes::pinned(workstation.environment)?.version;
-    let next = Kubernetes::next(workstation.progress)?;
+    let old = versions::previous()?;
+    let next = Kubernetes::pinned(workstation.environment)?;
     let release = bundle::current_release(workstation.environment);
     workstation.receive_bundle(&release, &next).await?;
     let version = &next.version;

@@ -208,6 +208,6 @@ fn results_file(shape: &Shape) -> Result<PathBuf> {
     Ok(dir.join(format!(
         "{}-{}.json",
         shape.version,
-        hex::encode(&Sha256::digest(xtask::repository::CLASS)[..6])
+        hex::encode(&Sha256::digest(xtask::repository::class()?)[..6])
     )))
 }

@@ -14,13 +14,16 @@ use environment::{
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;
 use tokio::process::Command;
-use xtask::{paths, progress::Progress, unpacked};
+use xtask::{progress::Progress, unpacked};
 
 use super::common::basic;
-use crate::scenarios::class::file::{self, ClusterFile};
+use crate::scenarios::{
+    class::file::{self, ClusterFile},
+    manual,
+};
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
-    let page = fs::read_to_string(paths::workspace().join("docs/prepare-site.md"))?;
+    let page = manual::read("docs/prepare-site.md")?;
     let block = page
         .split("```")
         .find_map(|block| block.strip_prefix("haproxy\n"));

@@ -8,7 +8,6 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use cluster_api::v1beta2::Machine;
-use controlplane_kubeadm::rotation::EFFECTS;
 use environment::{
     Environment, backup,
     cluster::{Role, Shape},
@@ -300,11 +299,11 @@ pub async fn of_everything(
     progress: &Progress,
 ) -> Result<()> {
     let user = begin_service(environment, shape, progress).await?;
-    let effects =
-        EFFECTS
-            .iter()
-            .copied()
-            .chain(["record-revision", "roll-workers", "stop-api-server"]);
+    let effects = crate::effects::of_rotations().chain([
+        "record-revision",
+        "roll-workers",
+        "stop-api-server",
+    ]);
     environment.crash_points.arm_effects(effects)?;
 
     let writer = Writer::start(&steps::kubeconfig(environment, shape).await?).await?;

@@ -157,7 +157,7 @@ async fn create(environment: &Environment, shape: &Shape, source: &Path) -> Resu
 /// Upgrades to the next minor version, and waits until all Machines and kube-proxy have it.
 async fn upgrade(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let stage = progress.stage(format!("upgrade of {}", shape.name));
-    let version = versions::next_minor()?;
+    let version = versions::pinned()?;
     let clusters = kinds::api(&environment.management.client, NAMESPACE, kinds::CLUSTER);
     let patch = Patch::Merge(json!({"spec": {"topology": {"version": version}}}));
     // Core refuses a new version until the statuses show that the creation has ended.

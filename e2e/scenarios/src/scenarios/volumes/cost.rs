@@ -2,7 +2,6 @@
 //! releases them.
 
 use anyhow::{Context, Result, ensure};
-use dcs_controller::controllers::volumes::DRIVER;
 use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, steps, wait};
 use reqwest::Method;
 use serde_json::json;
@@ -10,6 +9,8 @@ use xtask::progress::Progress;
 
 use super::{TIMEOUT, finish, kubectl, switch_on, wait_until_none_is_left};
 use crate::measure;
+
+const DRIVER: &str = "dcs.infrastructure.cluster.x-k8s.io";
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;

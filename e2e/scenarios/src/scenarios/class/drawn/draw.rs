@@ -50,11 +50,13 @@ impl Edits {
         } else {
             workers
         };
+        let version = text(&topology["version"]);
         Ok(edit
             .to_string()
             .replace("WORKERS", workers)
             .replace("GROUP", group)
-            .replace("VERSION", text(&topology["version"]))
+            .replace("VERSION", version)
+            .replace("NEXT_PATCH", &environment::versions::patch_after(version)?)
             .replace("MARK", &mark(random.random_range(0..10_000)))
             .replace("NOW", &format!("{:.0}", jiff::Timestamp::now()))
             .parse()?)

@@ -5,6 +5,7 @@
 # WORKERS, GROUP  a group of workers in the file; the same, or the control plane
 # MARK            a word that shows where the value arrives
 # VERSION, NOW    the version in the file; the time
+# NEXT_PATCH      the patch release after that version
 
 # Makes the first file of examples/basic.yaml.
 first:
@@ -125,7 +126,7 @@ mistakes:
     - kubeletArguments: {node-labels: {oneOf: [node-role.kubernetes.io/web=, rack, rack=a b]}}
     - taints: [{key: a, effect: NoSchedule}, {key: a, value: b, effect: NoSchedule}]
     - pool: {name: nope}
-    - versions: [{kubernetes: VERSION, vmTemplate: {oneOf: [never-built, basalt-node-v1.36.9]}}]
+    - versions: [{kubernetes: VERSION, vmTemplate: {oneOf: [never-built, basalt-node-NEXT_PATCH]}}]
 - overrides: {GROUP: *wrong}
 - variables:
     placement:
