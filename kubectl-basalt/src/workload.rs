@@ -63,7 +63,10 @@ async fn unreachable(addresses: Vec<IpAddr>) -> Vec<IpAddr> {
     join_all(tries).await.into_iter().flatten().collect()
 }
 
-async fn images(management: &Client, cluster: &ObjectReference) -> Result<Vec<String>> {
+async fn images(
+    management: &Client,
+    cluster: &ObjectReference,
+) -> Result<BTreeMap<String, String>> {
     let name = format!("{}-kubeconfig", cluster.name);
     let secret = Api::<Secret>::namespaced(management.clone(), &cluster.namespace)
         .get(&name)
@@ -74,14 +77,13 @@ async fn images(management: &Client, cluster: &ObjectReference) -> Result<Vec<St
     let pods = timeout(TIMEOUT, pods.list(&of_etcd))
         .await
         .context("its API server does not respond")??;
-    let containers = pods
-        .into_iter()
-        .filter_map(|pod| pod.spec)
-        .flat_map(|spec| spec.containers);
-    Ok(containers
-        .filter(|container| container.name == "etcd")
-        .filter_map(|container| container.image)
-        .collect())
+    let of_pod = |pod: Pod| {
+        let spec = pod.spec?;
+        let mut containers = spec.containers.into_iter();
+        let etcd = containers.find(|container| container.name == "etcd")?;
+        spec.node_name.zip(etcd.image)
+    };
+    Ok(pods.into_iter().filter_map(of_pod).collect())
 }
 
 async fn connect(name: &str, secret: &Secret) -> Result<Client> {

@@ -1,6 +1,6 @@
 //! Checks of the etcd members of workload clusters.
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use cluster_api::etcd::{REQUIREMENTS, Requirement};
 use kube::core::DynamicObject;
@@ -25,8 +25,8 @@ pub const CLIENT_PORT: u16 = 2379;
 /// What was found at the control plane of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
-    /// Images of the etcd Pods; empty if they could not be read.
-    pub images: Vec<String>,
+    /// Images of the etcd Pods, by their Nodes; empty if they could not be read.
+    pub images: BTreeMap<String, String>,
     /// Addresses of machines that do not accept connections at [`CLIENT_PORT`].
     pub unreachable: Vec<IpAddr>,
 }
@@ -74,15 +74,18 @@ pub fn clusters_with_members(objects: &Objects) -> Vec<(ObjectReference, Vec<IpA
 
 /// Checks the releases of the running members, if they were read, and that in the spec.
 pub(super) fn version(view: &ClusterView<'_>, members: Option<&Members>) -> Option<Finding> {
-    let owner = view
-        .groups
-        .iter()
-        .find(|group| group.is_control_plane)?
-        .owner?;
+    let group = view.groups.iter().find(|group| group.is_control_plane)?;
+    let owner = group.owner?;
     let is_old = |tag: &&str| unmet_requirement(tag).is_some();
-    let running: Vec<_> = members
+    // The Pod of a removed member remains until the garbage collector has missed its Node.
+    let running: Vec<_> = group
+        .machines
         .iter()
-        .flat_map(|members| &members.images)
+        .filter_map(|machine| {
+            members?
+                .images
+                .get(text(machine.object, "/status/nodeRef/name"))
+        })
         .map(|image| image_tag(image))
         .collect();
     let old: Vec<_> = running.iter().copied().filter(is_old).collect();

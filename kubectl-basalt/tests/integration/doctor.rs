@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 const NOW: &str = "2026-02-01T00:00:00Z";
 const BACKUP: &str = "operations.cluster.x-k8s.io/last-backup";
 
-fn objects(change: impl Fn(&mut [Value])) -> Objects {
+fn objects(change: impl Fn(&mut Vec<Value>)) -> Objects {
     let reference = |kind: &str| json!({"kind": kind, "name": "c"});
     let object = |kind: &str, spec: Value, conditions: Value| {
         let labels =
@@ -421,7 +421,7 @@ const PROBLEMS: [(&str, Level, &str, fn(&mut [Value])); 33] = [
 #[test]
 fn finds_each_problem() {
     for (id, level, text, change) in PROBLEMS {
-        let found = problems(&objects(change));
+        let found = problems(&objects(|all| change(all)));
         assert_eq!(levels(&found), [(id, level)], "{found:?}");
         assert!(found[0].2.contains(text), "{found:?}");
     }
@@ -573,11 +573,21 @@ fn checks_running_members_of_etcd() {
     let objects = objects(|all| {
         all[3]["status"]["nodeRef"]["name"] = "c".into();
         all[3]["status"]["addresses"] = json!([{"type": "InternalIP", "address": "127.0.0.7"}]);
+        for name in ["d", "e"] {
+            let mut machine = all[3].clone();
+            machine["metadata"]["name"] = name.into();
+            machine["status"]["nodeRef"]["name"] = name.into();
+            machine["status"]["addresses"] = json!([]);
+            all.push(machine);
+        }
     });
     let (cluster, addresses) = clusters_with_members(&objects).remove(0);
     let found = |tags: &[&str], unreachable| {
+        let nodes = ["c", "d", "e", "removed"].map(str::to_owned).into_iter();
         let members = Members {
-            images: tags.iter().map(|tag| format!("etcd:{tag}")).collect(),
+            images: nodes
+                .zip(tags.iter().map(|tag| format!("etcd:{tag}")))
+                .collect(),
             unreachable,
         };
         problems_with(
@@ -591,6 +601,8 @@ fn checks_running_members_of_etcd() {
     for safe in ["3.5.26-0", "3.6.11-0", "3.7.0-0"] {
         assert_eq!(found(&[safe], Vec::new()), []);
     }
+    let after_rollout = ["3.6.16-0", "3.6.16-0", "3.6.16-0", "3.6.8-0"];
+    assert_eq!(found(&after_rollout, Vec::new()), []);
     let of_kubeadm = found(&["3.6.8-0"], Vec::new()).remove(0).2;
     assert!(
         of_kubeadm.contains("Kubernetes 1.37") && of_kubeadm.contains("tag of release 3.6.11"),
