@@ -406,13 +406,15 @@ pub fn required_version<'a>(definition: &'a str, module: &str) -> Option<&'a str
         .find_map(|rest| rest.split_whitespace().next())
 }
 
-/// Returns the sources of a module that the one in `directory` requires. Downloads them if they
-/// are missing.
+/// Returns the sources of a module, in the version after its `@`, or else in the one that
+/// `directory` requires. Downloads them if they are missing.
 fn download(directory: &Path, module: &str) -> Result<PathBuf> {
+    // With `-json`, a failure would have its cause only in the standard output.
     command::output(go(directory).args(["mod", "download", module]))?;
-    let list = ["list", "-mod=readonly", "-m", "-f", "{{.Dir}}", module];
-    let sources = command::output(go(directory).args(list))?;
-    Ok(PathBuf::from(sources.trim()))
+    let described = command::output(go(directory).args(["mod", "download", "-json", module]))?;
+    let described: serde_json::Value = serde_json::from_str(&described)?;
+    let sources = described["Dir"].as_str().map(PathBuf::from);
+    sources.with_context(|| format!("Go names no directory of {module}"))
 }
 
 /// Returns a short command of Go in the directory of a module.

@@ -24,20 +24,20 @@ pub fn files(directory: &Path, pins: &[(&Pin, String)]) -> Result<Vec<(PathBuf, 
         definition = with_version(&definition, &pin.module, locked, &pin.version);
     }
     fs::write(copy.join("go.mod"), definition)?;
+    // This also raises the libraries of which a new version needs later releases.
+    let mut tidy = go(copy);
+    tidy.args(["mod", "tidy"]);
     for (pin, _) in pins {
-        // This also raises the libraries of which the new version needs later releases.
-        let wanted = format!("{}@{}", pin.module, pin.version);
-        command::output(go(copy).args(["get", &wanted]))
+        let upstream = download(copy, &format!("{}@{}", pin.module, pin.version))
             .with_context(|| format!("cannot get {} {}", pin.name, pin.version))?;
+        let mut modules = MODULES.iter().filter(|module| !module.omits.is_empty());
+        if let Some(module) = modules.find(|module| module.versioned_by == pin.module) {
+            module.write_main(&upstream, copy)?;
+            // The libraries of the omitted packages can be missing.
+            tidy.arg("-e");
+        }
     }
-    let module = MODULES
-        .iter()
-        .find(|module| directory.ends_with(module.folder));
-    if let Some(module) = module.filter(|module| !module.omits.is_empty()) {
-        module.write_main(&download(copy, module.versioned_by)?, copy)?;
-    }
-    // Tests of libraries can import what no proxy has.
-    command::output(go(copy).args(["mod", "tidy", "-e"]))?;
+    command::output(&mut tidy)?;
     let read = |name| Ok((directory.join(name), fs::read_to_string(copy.join(name))?));
     ["go.mod", "go.sum"].into_iter().map(read).collect()
 }
