@@ -53,8 +53,11 @@ pub async fn check(
     check.change("apply", &policy()).await?;
     check.wait_until_served(&CLIENTS[..1]).await?;
     check.wait_until_node_is_selected(true).await?;
-    let crosses = check.crosses_nodes_without_add_on().await?;
-    stage.done(format!("other pods are reached while it hangs: {crosses}"));
+    ensure!(
+        !check.crosses_nodes_without_add_on().await?,
+        "the fault of {FIRST} does not show, so the next check would prove nothing"
+    );
+    stage.done("is enforced, and the whole node depends on it");
 
     let newest = toolchain::version_of("network-policies")?;
     let stage = progress.stage(format!("NetworkPolicy with {newest}"));

@@ -124,18 +124,11 @@ pub async fn node_image(
     shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
-    let template = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
     let mirror = Mirror::start(environment.network).await?;
-    let mut objects = shape.objects()?;
-    emulate(&mut objects, shape, Role::Worker, &mirror, &template)?;
-    set_worker_disks(&mut objects, shape, &[DATA_PATH])?;
+    let mut objects = boot_node_image(environment, shape, &mirror, progress).await?;
     let control_plane = shape.first_control_plane_node();
     let worker = shape.first_worker_node();
     let nodes = [control_plane.as_str(), &worker];
-    create(environment, shape, &objects, progress).await?;
-    let checks = [NODE_IMAGE, ANY_IMAGE].concat();
-    check(environment, shape, &worker, &checks).await?;
-    image_contents::check(environment, shape, &worker).await?;
     let run = async |environment: &Environment, script: &str| {
         steps::run_on(environment, shape, &worker, script).await
     };
@@ -202,25 +195,34 @@ pub async fn network_policies(
     shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
-    let template = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
     let mirror = Mirror::start(environment.network).await?;
-    let mut objects = shape.objects()?;
-    emulate(&mut objects, shape, Role::Worker, &mirror, &template)?;
-    create(environment, shape, &objects, progress).await?;
+    boot_node_image(environment, shape, &mirror, progress).await?;
     let control_plane = shape.first_control_plane_node();
     let worker = shape.first_worker_node();
-    check(
-        environment,
-        shape,
-        &worker,
-        &[NODE_IMAGE, ANY_IMAGE].concat(),
-    )
-    .await?;
-    image_contents::check(environment, shape, &worker).await?;
     let nodes = [control_plane.as_str(), &worker];
     network_policy::check(environment, shape, nodes, TIMEOUT / 4, progress).await?;
     invariants::hold(environment, shape).await?;
     steps::delete_within(environment, shape, TIMEOUT, progress).await
+}
+
+/// Creates a cluster whose worker has the node image and a persistent disk, and checks that worker.
+/// Returns the objects of the cluster.
+async fn boot_node_image(
+    environment: &mut Environment,
+    shape: &Shape,
+    mirror: &Mirror,
+    progress: &Progress,
+) -> Result<Vec<Value>> {
+    let template = vm_template::import(environment, shape, "basalt-node", "uefi", progress).await?;
+    let mut objects = shape.objects()?;
+    emulate(&mut objects, shape, Role::Worker, mirror, &template)?;
+    set_worker_disks(&mut objects, shape, &[DATA_PATH])?;
+    create(environment, shape, &objects, progress).await?;
+    let worker = shape.first_worker_node();
+    let checks = [NODE_IMAGE, ANY_IMAGE].concat();
+    check(environment, shape, &worker, &checks).await?;
+    image_contents::check(environment, shape, &worker).await?;
+    Ok(objects)
 }
 
 /// A worker with an ordinary image joins a control plane machine that is a sandbox.
