@@ -98,9 +98,11 @@ async fn upgrade(file: &ClusterFile<'_>) -> Result<()> {
 /// Fails unless the only member runs the program of this directory of the toolchain.
 async fn ensure_etcd(file: &ClusterFile<'_>, folder: &str) -> Result<()> {
     let kubectl = Kubectl::new(file.environment, file.shape).await?;
-    let pod = kubectl
-        .line("get pods --namespace=kube-system --selector=component=etcd --output=name")
+    // The Pod of the replaced member can still be listed.
+    let node = kubectl
+        .line("get nodes --selector=node-role.kubernetes.io/control-plane --output=name")
         .await?;
+    let pod = node.replace("node/", "etcd-");
     let printed = kubectl
         .line(&format!(
             "exec --namespace=kube-system {pod} -- etcd --version"

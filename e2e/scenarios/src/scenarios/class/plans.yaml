@@ -53,7 +53,7 @@
 - {variables: {serviceAddresses: [10.0.1.40-10.0.1.41]}, shows: [10.0.1.40]}
 - {variables: {credentialsSecret: other-login}, shows: [other-login]}
 - {variables: {versions: [{kubernetes: v1.36.8, vmTemplate: basalt-node-v1.36.8, coreDNS: v1.14.2}]}, shows: [v1.14.2]}
-- {variables: {versions: [{kubernetes: v1.36.8, vmTemplate: basalt-node}]}, shows: ['"basalt-node"']}
+- {variables: {versions: [{kubernetes: v1.36.8, vmTemplate: basalt-node-v1.36.8-eth0}]}, shows: [-eth0]}
 - variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3}], size: {cpus: 2}}
   cluster: {spec: {topology: {version: v1.37.3}}}
 - {variables: {pool: {name: demo-control-plane}}, shows: ['-control-plane"}']}
