@@ -47,7 +47,6 @@ pub fn unknown_fields(object: &Value, api: &Value) -> Vec<String> {
 
 /// Describes each variable of a Cluster's topology, and each field of one, that its class lacks.
 pub fn unknown_variables(topology: &Value, class_spec: &Value) -> Vec<String> {
-    let definitions = items(&class_spec["variables"]);
     let overrides = items(&topology["workers"]["machineDeployments"])
         .iter()
         .chain([&topology["controlPlane"]])
@@ -57,34 +56,33 @@ pub fn unknown_variables(topology: &Value, class_spec: &Value) -> Vec<String> {
         let Some(name) = variable["name"].as_str() else {
             continue;
         };
-        if let Some(definition) = definitions
-            .iter()
-            .find(|definition| definition["name"] == name)
-        {
-            let schema = &definition["schema"]["openAPIV3Schema"];
-            found.extend(compare(
-                &format!("{name}."),
-                &variable["value"],
-                schema,
-                &Value::Null,
+        let unknown = unknown_parts(name, &variable["value"], class_spec);
+        if unknown.is_empty() {
+            continue;
+        }
+        let current = class::spec().unwrap_or_default();
+        if unknown_parts(name, &variable["value"], &current).is_empty() {
+            found.push(format!(
+                "the variable {name} needs a later class; apply {}.yaml of this release first",
+                class::NAME
             ));
         } else {
-            let names = definitions
-                .iter()
-                .filter_map(|definition| definition["name"].as_str());
-            let current = class::spec().unwrap_or_default();
-            let cure = if items(&current["variables"])
-                .iter()
-                .any(|known| known["name"] == name)
-            {
-                format!("apply {}.yaml of this release first", class::NAME)
-            } else {
-                advice(name, names)
-            };
-            found.push(format!("unknown variable {name}; {cure}"));
+            found.extend(unknown);
         }
     }
     found
+}
+
+fn unknown_parts(name: &str, value: &Value, class_spec: &Value) -> Vec<String> {
+    let definitions = items(&class_spec["variables"]);
+    if let Some(definition) = definitions.iter().find(|known| known["name"] == name) {
+        let schema = &definition["schema"]["openAPIV3Schema"];
+        return compare(&format!("{name}."), value, schema, &Value::Null);
+    }
+    let names = definitions
+        .iter()
+        .filter_map(|known| known["name"].as_str());
+    vec![format!("unknown variable {name}; {}", advice(name, names))]
 }
 
 fn compare(prefix: &str, value: &Value, schema: &Value, api: &Value) -> Vec<String> {
@@ -108,5 +106,30 @@ fn compare(prefix: &str, value: &Value, schema: &Value, api: &Value) -> Vec<Stri
             })
             .collect(),
         _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn asks_for_the_current_class_if_that_has_the_variable_or_its_field() {
+        let schema = json!({"items": {"properties": {"kubernetes": {}}}});
+        let earlier =
+            json!({"variables": [{"name": "versions", "schema": {"openAPIV3Schema": schema}}]});
+        let refusal = |name: &str, value: Value| {
+            let topology = json!({"variables": [{"name": name, "value": value}]});
+            unknown_variables(&topology, &earlier).concat()
+        };
+        assert!(refusal("certSANs", json!(["a"])).contains("of this release first"));
+        assert!(
+            refusal("versions", json!([{"etcd": "3.6.16-0"}])).contains("of this release first")
+        );
+        assert!(
+            refusal("versions", json!([{"kubernets": ""}])).contains("did you mean kubernetes?")
+        );
     }
 }

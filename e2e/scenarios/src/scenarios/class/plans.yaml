@@ -76,7 +76,6 @@
 - {variables: {placement: {datastore: ds-san-1}}, refused: either datastore or}
 - {variables: {registry: {name: 127.0.0.1/v2/cache}}, refused: leave out /v2}
 - {variables: {registry: {name: 127.0.0.1, ca: LS0tLS1C}}, refused: "variables[registry].value.ca"}
-- {variables: {certSANs: [a]}, refused: apply basalt-v1.yaml of this release first}
 - {variables: {serviceAddresses: [127.0.0.100-119]}, refused: must be an IP address}
 - {variables: {kubeletArguments: {--v: "2"}}, refused: without the leading dashes}
 - {variables: {files: [{path: /etc/kubernetes/policies/audit.yaml, content: a}]}, refused: the class writes}
