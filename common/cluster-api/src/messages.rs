@@ -34,3 +34,9 @@ pub const ETCD_UNREACHABLE: &str = "Failed to get etcd members";
 pub const JOIN_BEFORE_DELETION: &str = "to join before a Machine is deleted";
 /// `RollingOut` and `ScalingDown`: a Machine is kept because it alone serves the virtual address.
 pub const LAST_KEEPALIVED: &str = "runs the only working keepalived";
+/// `EtcdClusterHealthy`: deleted Machines are being replaced, and keep running meanwhile.
+pub const UNTIL_SUCCESSOR: &str = "until a successor has the data of etcd";
+/// `EtcdClusterHealthy`: deleted Machines cannot be replaced. The cause follows.
+pub const KEPT_WITH_DATA: &str = "kept with the data of etcd, because";
+/// `EtcdMemberHealthy` of a Machine: the name of etcd's alarm for a full database.
+pub const NO_SPACE: &str = "NOSPACE";

@@ -35,6 +35,9 @@ pub const SERVED: &str = "controlplane.cluster.x-k8s.io/served";
 /// Annotation on a Machine: pre-terminate hook that keeps its infrastructure until its etcd member
 /// is removed.
 pub const CLEANUP_HOOK: &str = "pre-terminate.delete.hook.machine.cluster.x-k8s.io/kcp-cleanup";
+/// Annotation on a deleted Machine: it keeps running until a successor has joined, because all
+/// control plane Machines were deleted.
+pub const AWAITS_SUCCESSOR: &str = "controlplane.cluster.x-k8s.io/awaits-successor";
 /// Annotation on a Cluster: version of the current step of an upgrade over several minor versions.
 pub const UPGRADE_STEP: &str = "topology.internal.cluster.x-k8s.io/upgrade-step";
 
@@ -149,6 +152,8 @@ pub mod reason {
     pub const REMEDIATION_DEFERRED: &str = "RemediationDeferred";
     /// The Machine was deleted by remediation.
     pub const MACHINE_DELETING: &str = "MachineDeleting";
+    /// Reports of an infrastructure provider that a VM is deleted, or switched off.
+    pub const VM_IS_DOWN: [&str; 2] = ["VMNotFound", "VMNotRunning"];
     /// The promise of an infrastructure provider that a deleted Machine never starts.
     pub const CREATION_CANCELLED: &str = "CreationCancelled";
     /// A runtime extension allows no operation with which the rollout could continue.

@@ -63,6 +63,9 @@ pub struct Facts {
     /// Why no new Machine could start, with the cure. It is only read for a step that depends on
     /// it.
     pub successor_obstacle: Option<String>,
+    /// The pool of a new Machine, if it has no free address. It is only read for the successor of a
+    /// deleted Machine.
+    pub full_pool: Option<FullPool>,
     /// State of etcd.
     pub etcd: EtcdState,
     /// Control plane Nodes; `Err` is the reason why they could not be read.
@@ -73,6 +76,15 @@ pub struct Facts {
     pub remediation_limits: RemediationLimits,
     /// Random number that breaks ties between failure domains.
     pub tie_breaker: u64,
+}
+
+/// A pool without a free address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FullPool {
+    /// The cause and its cure.
+    pub message: String,
+    /// Names of the Machines whose addresses return to it.
+    pub freed_by: Vec<String>,
 }
 
 /// The etcd of new Machines.
@@ -117,6 +129,8 @@ pub struct MachineFact {
     /// Whether the etcd pod is ready. The conditions of a Machine that is being deleted report only
     /// its deletion.
     pub has_ready_etcd_pod: bool,
+    /// Whether the pod of the API server is ready.
+    pub has_ready_api_server: bool,
     /// Whether the etcd pod exists, in any state.
     pub has_etcd_pod: bool,
     /// Whether the API server's certificate was read at least once. The KubeadmConfig records that
@@ -317,6 +331,24 @@ impl Facts {
     /// Whether etcd runs on the control plane's Machines.
     pub fn managed_etcd(&self) -> bool {
         self.etcd.is_managed()
+    }
+
+    /// Whether etcd lists a voter for a Machine.
+    pub fn has_voter(&self, machine: &MachineFact) -> bool {
+        let known = self.etcd.view().zip(machine.node.as_deref());
+        let member = known.and_then(|(view, node)| view.member(node));
+        member.is_some_and(|member| !member.learner)
+    }
+
+    /// Whether a deleted Machine still has a voter and an API server, which nothing has asked to
+    /// stop.
+    pub fn still_serves(&self, machine: &MachineFact) -> bool {
+        machine.is_deleting()
+            && machine.has_cleanup_hook()
+            && machine.has_ready_etcd_pod
+            && machine.has_ready_api_server
+            && !matches!(machine.shutdown, Shutdown::EndsAt(_))
+            && self.has_voter(machine)
     }
 
     /// Whether a Machine shows that the cluster serves. One that became a Node only during its

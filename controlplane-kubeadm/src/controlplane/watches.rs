@@ -189,8 +189,9 @@ fn control_plane_of_machine(caches: &Caches, machine: &Machine) -> Option<Object
     control_plane_of_cluster(&cluster)
 }
 
-/// Returns the control plane of a Machine's Cluster. Workers only matter to its deletion, which
-/// waits for them.
+/// Returns the control plane of a Machine's Cluster. A worker only matters when it is gone: the
+/// deletion of the control plane waits for that, and after the deletion of all Machines, its Node
+/// remains.
 fn map_machine(caches: &Caches, old: Option<&Machine>, new: Option<&Machine>) -> Vec<ObjectKey> {
     let is_deleting = |key: &ObjectKey| {
         caches
@@ -198,8 +199,17 @@ fn map_machine(caches: &Caches, old: Option<&Machine>, new: Option<&Machine>) ->
             .get(key)
             .is_some_and(|control_plane| control_plane.metadata.deletion_timestamp.is_some())
     };
-    let matters =
-        |key: &ObjectKey| concerns_control_plane(old, new) || (new.is_none() && is_deleting(key));
+    let has_deleted_machine = || {
+        let mut others = old
+            .into_iter()
+            .flat_map(by_cluster)
+            .flat_map(|cluster| caches.machines.by_index(BY_CLUSTER, &cluster));
+        others.any(|other| other.is_control_plane() && other.is_deleting())
+    };
+    let matters = |key: &ObjectKey| {
+        concerns_control_plane(old, new)
+            || new.is_none() && (is_deleting(key) || has_deleted_machine())
+    };
     new.or(old)
         .and_then(|machine| control_plane_of_machine(caches, machine))
         .filter(matters)

@@ -47,7 +47,7 @@ impl ControlPlaneReconciler {
             etcd: fresh?.etcd,
             ..report.facts.without_receiver()
         };
-        let removal = match decide::members::next_deletion_step(&facts) {
+        let removal = match decide::next_for_deleted(&facts) {
             Ok(Step::RemovePreTerminateHook {
                 machine: next,
                 removal: None,

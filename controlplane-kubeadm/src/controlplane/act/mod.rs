@@ -15,6 +15,7 @@ mod managed_fields;
 mod prepare;
 pub(super) mod secrets;
 mod status;
+mod succession;
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
@@ -77,6 +78,8 @@ pub const EFFECTS: &[&str] = &[
     "update-machine",
     "request-update",
     "delete-machine",
+    "keep-machine",
+    "delete-left-nodes",
     "move-etcd-leader",
     "stop-api-server",
     "remove-etcd-member",
@@ -332,6 +335,9 @@ impl ControlPlaneReconciler {
             // the control plane.
             return Ok(Outcome::Requeue(REQUEUE_AFTER_STEP));
         }
+        if decide::succession::applies(&report.facts) {
+            succession::delete_left_nodes(observed, inspection).await;
+        }
         let performed = self
             .perform_step(key, observed, inspection, report, decision)
             .await;
@@ -392,6 +398,7 @@ impl ControlPlaneReconciler {
                     self.actor.remove_pre_terminate_hook(machine).await?;
                 }
             }
+            Step::Keep { machines } => self.actor.keep_machines(observed, machines).await?,
             Step::Create {
                 init,
                 failure_domain,

@@ -187,7 +187,8 @@ pub fn next_deletion_step(facts: &Facts) -> Result<Step, Wait> {
     Err(waits.into_iter().next().unwrap_or(Wait::Terminating))
 }
 
-fn deletion_step(facts: &Facts, leaving: &MachineFact) -> Result<Step, Wait> {
+/// Returns the next step for one of them.
+pub(super) fn deletion_step(facts: &Facts, leaving: &MachineFact) -> Result<Step, Wait> {
     let other_hook = |annotation: &String| {
         annotation.starts_with(PRE_TERMINATE_HOOK) && annotation != CLEANUP_HOOK
     };
@@ -211,7 +212,7 @@ fn deletion_step(facts: &Facts, leaving: &MachineFact) -> Result<Step, Wait> {
         machine: leaving.name.clone(),
         removal: None,
     };
-    // The cluster ends with its last Machine, so there is no quorum to protect.
+    // A last Machine whose data could be saved does not get here.
     if facts.machines.len() <= 1 {
         return Ok(remove_hook);
     }
@@ -366,13 +367,15 @@ pub fn transferees(
     let mut candidates: Vec<_> = facts
         .machines
         .iter()
-        .filter(|machine| !machine.is_deleting() && machine.name != leaving.name)
+        .filter(|machine| !machine.is_deleting() || facts.still_serves(machine))
+        .filter(|machine| machine.name != leaving.name)
         .filter_map(|machine| Some((machine, view.member(machine.node.as_deref()?)?)))
         .filter(|(_, member)| !member.learner)
         .collect();
     candidates.sort_by_key(|(machine, _)| {
         let first = |preferred: bool| u8::from(!preferred);
         (
+            first(!machine.is_deleting()),
             first(machine.is_true(machine::ETCD_MEMBER)),
             // A new Machine may not have been checked yet.
             first(!machine.is_false(machine::HEALTH_CHECK)),

@@ -2,7 +2,7 @@
 //! reading any API. Only one operation runs at a time, in this order of priority:
 //!
 //! 1. remove etcd members that belong to no Machine
-//! 2. finish the deletion of Machines
+//! 2. finish the deletion of Machines, with successors first if all were deleted
 //! 3. remediate unhealthy Machines
 //! 4. wait for an update in place
 //! 5. roll out changes of the spec
@@ -20,6 +20,7 @@ pub mod preflight;
 pub mod projection;
 pub mod remediate;
 pub mod selection;
+pub mod succession;
 pub mod successor;
 #[cfg(test)]
 pub(super) mod tests;
@@ -27,7 +28,10 @@ pub mod upgrade;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use cluster_api::{conditions::ConditionUpdate, messages::JOIN_BEFORE_DELETION};
+use cluster_api::{
+    conditions::ConditionUpdate,
+    messages::{JOIN_BEFORE_DELETION, KEPT_WITH_DATA, UNTIL_SUCCESSOR},
+};
 use operations::concurrency::Operation;
 
 use super::facts::{Facts, InPlaceUpdate, MachineFact, RemediationData};
@@ -35,7 +39,10 @@ pub use members::{MemberRemoval, Transferee};
 pub use preflight::PreflightCheckResults;
 use projection::{Change, has_healthy_components_after};
 
-use crate::{api::names::condition, workload::EtcdState};
+use crate::{
+    api::names::{CLEANUP_HOOK, condition},
+    workload::EtcdState,
+};
 
 /// Transfer of etcd leadership before the leader's member is removed. Without it, etcd would accept
 /// no writes until the other members have elected a new leader.
@@ -74,6 +81,11 @@ pub enum Step {
         machine: String,
         /// How its etcd member is removed; absent if it has none.
         removal: Option<MemberRemoval>,
+    },
+    /// Records that deleted Machines await their successors, and exempts them from the drain.
+    Keep {
+        /// Names of the Machines.
+        machines: Vec<String>,
     },
     /// Creates a Machine.
     Create {
@@ -126,6 +138,10 @@ pub enum Wait {
     OtherHook(String),
     /// A Machine that is being deleted runs the only healthy control plane components.
     LastHealthy(String),
+    /// Deleted Machines keep running while a successor starts.
+    Successor,
+    /// Deleted Machines keep running, and can get no successor for this reason.
+    NoSuccessor(String),
     /// etcd would lose its quorum without the member of a Machine that is being deleted.
     Quorum(String),
     /// etcd would lose its quorum without a member that belongs to no Machine.
@@ -154,6 +170,17 @@ impl Wait {
                 message: format!(
                     "Machine {machine} cannot be deleted: no other Machine has healthy control \
                      plane components"
+                ),
+            },
+            Self::Successor => ConditionMessage {
+                type_: condition::ETCD,
+                message: format!("Each deleted Machine keeps running {UNTIL_SUCCESSOR}"),
+            },
+            Self::NoSuccessor(cause) => ConditionMessage {
+                type_: condition::ETCD,
+                message: format!(
+                    "The deleted Machines are {KEPT_WITH_DATA} {cause}. To give up that data, \
+                     remove their annotation {CLEANUP_HOOK}"
                 ),
             },
             Self::Quorum(machine) => ConditionMessage {
@@ -200,7 +227,7 @@ impl Wait {
                 Duration::from_secs(15)
             }
             Self::Leaving(rest) => *rest,
-            Self::Unreachable(_) | Self::OrphanedMember(_) | Self::Join(_) => {
+            Self::Unreachable(_) | Self::OrphanedMember(_) | Self::Join(_) | Self::Successor => {
                 Duration::from_secs(10)
             }
             _ => Duration::from_secs(30),
@@ -230,14 +257,14 @@ impl Decision {
 }
 
 /// Returns the next step while the workload cluster is unreachable. Without the etcd member list no
-/// change is safe, with two exceptions. The only Machine may be deleted, because no other Machine
-/// depends on its etcd member. A control plane without Machines is initialized again if it has
+/// change is safe, with two exceptions. The only Machine may be deleted if no data that could be
+/// saved ends with it. A control plane without Machines is initialized again if it has
 /// never served.
 pub fn next_while_unreachable(facts: &Facts, reason: &str) -> Decision {
     let next = match facts.machines.as_slice() {
         _ if is_restoring(facts) => Err(Wait::Restoring),
         [] if facts.replicas > 0 => initialize(facts),
-        [only] if only.is_deleting() => members::next_deletion_step(facts),
+        [only] if only.is_deleting() => next_for_deleted(facts),
         _ => Err(Wait::Unreachable(reason.to_owned())),
     };
     Decision {
@@ -270,6 +297,11 @@ pub fn is_restoring(facts: &Facts) -> bool {
     .any(|own| own.obstacle(&facts.running).is_some())
 }
 
+/// Returns the next step while a Machine is being deleted.
+pub fn next_for_deleted(facts: &Facts) -> Result<Step, Wait> {
+    succession::next(facts).unwrap_or_else(|| members::next_deletion_step(facts))
+}
+
 /// Completes a deletion that has begun, while a restore has yet to prove its data. The last Machine
 /// is left to the restore.
 fn beside_restore(facts: &Facts) -> Result<Step, Wait> {
@@ -289,12 +321,15 @@ fn decide(facts: &Facts, decision: &mut Decision) -> Result<Step, Wait> {
         return step;
     }
     if facts.machines.iter().any(MachineFact::is_deleting) {
-        return match members::next_deletion_step(facts) {
+        return match next_for_deleted(facts) {
             // The Machine in deletion is still needed. Remediation of a broken Machine may change
             // that.
-            Err(wait @ (Wait::Quorum(_) | Wait::LastHealthy(_))) => {
-                remediate::next(facts, decision).ok_or(wait)
-            }
+            Err(
+                wait @ (Wait::Quorum(_)
+                | Wait::LastHealthy(_)
+                | Wait::Successor
+                | Wait::NoSuccessor(_)),
+            ) => remediate::next(facts, decision).ok_or(wait),
             next => next,
         };
     }
@@ -391,23 +426,29 @@ fn roll_out(facts: &Facts) -> Result<Step, Wait> {
             ..PreflightCheckResults::default()
         }));
     }
-    // A Machine that was created from a broken spec fails the preflight checks for its successor,
-    // so it is deleted first.
-    let holds_up = |machine: &MachineFact| {
-        let has_failed = members::failed_to_join(facts, machine)
-            || members::is_broken(facts, machine)
-            || members::has_left(facts, machine)
-            || members::is_unprovisioned(facts, machine);
-        !machine.is_up_to_date()
-            && has_failed
-            && has_healthy_components_after(facts, Change::Remove(&machine.name))
-    };
     let has_room = facts.machines.len() < facts.replicas + facts.max_surge;
-    if has_room && !facts.machines.iter().any(holds_up) {
+    if has_room
+        && !facts
+            .machines
+            .iter()
+            .any(|machine| holds_up(facts, machine))
+    {
         scale_up(facts, true)
     } else {
         scale_down(facts, true)
     }
+}
+
+/// A Machine that was created from a broken spec fails the preflight checks for its successor, so
+/// it is deleted first.
+fn holds_up(facts: &Facts, machine: &MachineFact) -> bool {
+    let has_failed = members::failed_to_join(facts, machine)
+        || members::is_broken(facts, machine)
+        || members::has_left(facts, machine)
+        || members::is_unprovisioned(facts, machine);
+    !machine.is_up_to_date()
+        && has_failed
+        && has_healthy_components_after(facts, Change::Remove(&machine.name))
 }
 
 fn scale_up(facts: &Facts, rollout: bool) -> Result<Step, Wait> {

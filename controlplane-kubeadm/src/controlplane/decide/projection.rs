@@ -18,7 +18,8 @@ pub enum Change<'a> {
 /// Returns whether at least one Machine would run healthy control plane components.
 pub fn has_healthy_components_after(facts: &Facts, change: Change<'_>) -> bool {
     let healthy = |machine: &&MachineFact| {
-        change != Change::Remove(&machine.name) && machine.has_healthy_pods(facts.managed_etcd())
+        change != Change::Remove(&machine.name)
+            && (machine.has_healthy_pods(facts.managed_etcd()) || facts.still_serves(machine))
     };
     let first_machine = change == Change::Add && facts.machines.is_empty();
     first_machine || facts.machines.iter().any(|machine| healthy(&machine))

@@ -2,7 +2,9 @@
 
 use cluster_api::messages::NO_SUCCESSOR;
 
-use super::{super::facts::Facts, Decision, PreflightCheckResults, Step, Wait, remediate};
+use super::{
+    super::facts::Facts, Decision, PreflightCheckResults, Step, Wait, remediate, succession,
+};
 
 /// What a step needs for a new Machine.
 #[derive(Debug, PartialEq, Eq)]
@@ -11,11 +13,25 @@ pub enum Need {
     Credentials,
     /// It deletes a Machine whose successor does not exist yet.
     Everything { leaving: String },
+    /// It replaces a deleted Machine, in an order that depends on the pool.
+    Succession,
 }
 
 /// Returns what must be read for the step that would be next.
 pub fn need(facts: &Facts) -> Option<Need> {
-    of_step(facts, &super::next(facts).next.ok()?)
+    let step = super::next(facts).next.ok()?;
+    let replaces = matches!(
+        step,
+        Step::Create { .. } | Step::StopApiServer { .. } | Step::RemovePreTerminateHook { .. }
+    );
+    let has_kept = facts
+        .machines
+        .iter()
+        .any(|machine| facts.still_serves(machine));
+    if replaces && has_kept && succession::applies(facts) {
+        return Some(Need::Succession);
+    }
+    of_step(facts, &step)
 }
 
 fn of_step(facts: &Facts, step: &Step) -> Option<Need> {

@@ -1,6 +1,7 @@
 mod remediation;
 mod rollout;
 mod simulation;
+mod succession;
 
 use std::collections::BTreeMap;
 
@@ -10,11 +11,11 @@ use jiff::{SignedDuration, Timestamp, ToSpan};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::{
-    super::facts::{MachineFact, NodeFact, RemediationLimits, Shutdown},
+    super::facts::{FullPool, MachineFact, NodeFact, RemediationLimits, Shutdown},
     *,
 };
 use crate::{
-    api::names::{CLEANUP_HOOK, REMEDIATION_FOR, machine},
+    api::names::{AWAITS_SUCCESSOR, CLEANUP_HOOK, REMEDIATION_FOR, machine},
     workload::EtcdState,
 };
 
@@ -47,6 +48,7 @@ fn healthy(index: usize, age: i64) -> MachineFact {
         conditions: Vec::new(),
         shutdown: Shutdown::Abrupt,
         has_ready_etcd_pod: true,
+        has_ready_api_server: true,
         has_etcd_pod: true,
         has_served: true,
         rollout_reasons: Vec::new(),
@@ -116,6 +118,7 @@ pub(in crate::controlplane) fn settled(count: usize) -> Facts {
         running: Vec::new(),
         receiver: None,
         successor_obstacle: None,
+        full_pool: None,
         tie_breaker: 0,
     }
 }
@@ -525,16 +528,7 @@ fn waits_for_a_join_in_progress_when_a_rollout_is_reverted() {
 }
 
 #[test]
-fn deletes_only_the_last_machine_of_an_unreachable_cluster() {
-    let mut last = settled(1);
-    deleting(&mut last, 0);
-    assert_eq!(
-        next_while_unreachable(&last, "timeout").next,
-        Ok(Step::RemovePreTerminateHook {
-            machine: "m1".to_owned(),
-            removal: None
-        })
-    );
+fn changes_no_machine_of_an_unreachable_cluster() {
     let mut one_of_two = settled(2);
     deleting(&mut one_of_two, 0);
     for facts in [
@@ -643,20 +637,6 @@ fn waits_for_other_pre_terminate_hooks_and_deletions() {
     deleting(&mut facts, 2);
     facts.machines[2].annotations.remove(CLEANUP_HOOK);
     assert_eq!(next(&facts).next, Err(Wait::Terminating));
-}
-
-#[test]
-fn removes_the_hook_of_the_last_machine_without_etcd() {
-    let mut facts = settled(1);
-    deleting(&mut facts, 0);
-    facts.etcd = EtcdState::Unknown("timeout".to_owned());
-    assert_eq!(
-        next(&facts).next,
-        Ok(Step::RemovePreTerminateHook {
-            machine: "m1".to_owned(),
-            removal: None
-        })
-    );
 }
 
 #[test]
@@ -870,6 +850,7 @@ fn facts_of(states: &[ActualState], replicas: usize, max_surge: usize, leader: u
         }
         let mut machine = healthy(index, index as i64);
         machine.has_ready_etcd_pod = state.healthy && state.has_node;
+        machine.has_ready_api_server = machine.has_ready_etcd_pod;
         let is_healthy =
             state.healthy && state.is_member && state.named && !state.learner && !state.deleting;
         set(&mut machine, machine::ETCD_MEMBER, is_healthy, "Judged");
@@ -994,11 +975,11 @@ proptest! {
                 // Its infrastructure is deleted next, so it must not leave an etcd member behind.
                 let index: usize = machine[1..].parse().unwrap();
                 prop_assert!(
-                    facts.machines.len() <= 1 || !states[index].is_member,
+                    !states[index].is_member,
                     "{machine} leaves a member behind"
                 );
             }
-            Ok(Step::Maintain) | Err(_) => {}
+            Ok(Step::Maintain | Step::Keep { .. }) | Err(_) => {}
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub use etcd::members_match;
-pub use pods::has_ready_etcd_pod;
+pub use pods::{has_ready_api_server, has_ready_etcd_pod};
 
 /// Conditions of the static pods that a Machine can have.
 const PODS: [&str; 5] = [

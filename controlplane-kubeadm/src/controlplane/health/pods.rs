@@ -147,9 +147,18 @@ pub(super) fn evaluate(
     }
 }
 
-/// Whether the etcd pod of a Node is ready. False if the Node does not report its state, because
-/// its pods may be outdated then.
+/// Whether the etcd pod of a Node is ready.
 pub fn has_ready_etcd_pod(workload: &WorkloadState, node: &str) -> bool {
+    has_ready_pod(workload, machine::ETCD_POD, "etcd", node)
+}
+
+/// Whether the API server of a Node is ready.
+pub fn has_ready_api_server(workload: &WorkloadState, node: &str) -> bool {
+    has_ready_pod(workload, machine::API_SERVER, "kube-apiserver", node)
+}
+
+/// False if the Node does not report its state, because its pods may be outdated then.
+fn has_ready_pod(workload: &WorkloadState, type_: &str, component: &str, node: &str) -> bool {
     let found = workload
         .nodes
         .as_ref()
@@ -158,7 +167,7 @@ pub fn has_ready_etcd_pod(workload: &WorkloadState, node: &str) -> bool {
     let reports_state = found.is_some_and(|node| !is_unreachable(node) && !is_ready_unknown(node));
     reports_state
         && workload.pods.as_ref().is_ok_and(|pods| {
-            pod_condition(machine::ETCD_POD, &format!("etcd-{node}"), pods).status == Status::True
+            pod_condition(type_, &format!("{component}-{node}"), pods).status == Status::True
         })
 }
 

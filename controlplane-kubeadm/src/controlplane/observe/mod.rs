@@ -38,7 +38,7 @@ use super::{
 };
 use crate::{
     api::{
-        names::{REMEDIATION_IN_PROGRESS, SERVED, UPGRADE_STEP},
+        names::{CLEANUP_HOOK, REMEDIATION_IN_PROGRESS, SERVED, UPGRADE_STEP},
         v1beta2::KubeadmControlPlane,
     },
     external_objects::{ExternalObjects, LookupError},
@@ -297,12 +297,16 @@ impl ManagementState {
             .find(|machine| machine.name_any() == name)
     }
 
-    /// Returns the Machines that are not being deleted, those with a healthy etcd member first.
+    /// Returns the Machines through which etcd is reached: those with a healthy member first, and
+    /// deleted ones that the hook still keeps last.
     pub fn node_identities(&self) -> Vec<NodeIdentity> {
+        let is_kept = |machine: &Machine| {
+            !self.is_deleting() && machine.annotations().contains_key(CLEANUP_HOOK)
+        };
         let mut remaining: Vec<_> = self
             .machines
             .iter()
-            .filter(|machine| !machine.is_deleting())
+            .filter(|machine| !machine.is_deleting() || is_kept(machine))
             .collect();
         let healthy = |machine: &Machine| {
             conditions::is_true(
@@ -310,7 +314,7 @@ impl ManagementState {
                 crate::api::names::machine::ETCD_MEMBER,
             )
         };
-        remaining.sort_by_key(|machine| !healthy(machine));
+        remaining.sort_by_key(|machine| (machine.is_deleting(), !healthy(machine)));
         remaining
             .into_iter()
             .map(|machine| node_identity(machine))
@@ -488,6 +492,7 @@ impl ManagementState {
                 .collect(),
             receiver: preparing.and_then(|progress| progress.machine),
             successor_obstacle: None,
+            full_pool: None,
             now: self.now,
             replicas: usize::try_from(self.desired.replicas.unwrap_or(1)).unwrap_or(0),
             max_surge: self.desired.max_surge,
@@ -535,6 +540,9 @@ impl ManagementState {
             has_ready_etcd_pod: workload
                 .zip(node.as_deref())
                 .is_some_and(|(workload, node)| health::has_ready_etcd_pod(workload, node)),
+            has_ready_api_server: workload
+                .zip(node.as_deref())
+                .is_some_and(|(workload, node)| health::has_ready_api_server(workload, node)),
             shutdown: shutdown(
                 self.configs
                     .get(&name)

@@ -11,11 +11,14 @@ use super::{
     super::{
         ControlPlaneReconciler,
         decide::successor::{self, Need},
-        facts::Facts,
+        facts::{Facts, FullPool},
     },
     ManagementState,
 };
-use crate::{credentials::Reader, replacement::template::is_being_checked};
+use crate::{
+    credentials::Reader,
+    replacement::{control_plane::Prerequisites, template::is_being_checked},
+};
 
 impl ControlPlaneReconciler {
     /// Completes the facts with the state of the credentials, and with the obstacle for a
@@ -46,28 +49,45 @@ impl ControlPlaneReconciler {
             Some(Need::Credentials) if rotated.is_some() || observed.rotation.is_some() => {
                 reader.obstacle().await?
             }
-            Some(Need::Everything { leaving }) => {
-                let subject = observed
-                    .desired
-                    .subject(&observed.cluster, &observed.machines);
-                let template = self
-                    .external_objects
-                    .get(subject.template, &cluster.namespace)
-                    .await?;
-                if template.is_some_and(|template| is_being_checked(&template, facts.now)) {
-                    let message = format!("waiting for the check of {}", subject.template.name);
-                    return Err(ReconcileError::new(
-                        ErrorCategory::Waiting(Duration::from_secs(1)),
-                        message,
-                    ));
-                }
-                self.replacer
-                    .prerequisites(subject, reader)
-                    .await?
-                    .obstacle(Some(&leaving))
+            Some(Need::Everything { leaving }) => self
+                .prerequisites(observed, reader)
+                .await?
+                .obstacle(Some(&leaving)),
+            Some(Need::Succession) => {
+                let found = self.prerequisites(observed, reader).await?;
+                let names = facts.machines.iter().map(|machine| machine.name.clone());
+                facts.full_pool = found.obstacle(None).map(|message| FullPool {
+                    message,
+                    freed_by: names
+                        .filter(|name| found.obstacle(Some(name)).is_none())
+                        .collect(),
+                });
+                found.missing
             }
             _ => None,
         };
         Ok(())
+    }
+
+    async fn prerequisites(
+        &self,
+        observed: &ManagementState,
+        reader: Reader<'_>,
+    ) -> Result<Prerequisites, ReconcileError> {
+        let subject = observed
+            .desired
+            .subject(&observed.cluster, &observed.machines);
+        let template = self
+            .external_objects
+            .get(subject.template, &reader.cluster.namespace)
+            .await?;
+        if template.is_some_and(|template| is_being_checked(&template, observed.now)) {
+            let message = format!("waiting for the check of {}", subject.template.name);
+            return Err(ReconcileError::new(
+                ErrorCategory::Waiting(Duration::from_secs(1)),
+                message,
+            ));
+        }
+        self.replacer.prerequisites(subject, reader).await
     }
 }

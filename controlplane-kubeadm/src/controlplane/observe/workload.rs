@@ -62,8 +62,7 @@ impl WorkloadInspection {
         }
     }
 
-    /// Returns the Nodes of Machines that are not being deleted, through which etcd can be changed,
-    /// best first.
+    /// Returns the Nodes through which etcd can be changed, best first.
     pub fn remaining_nodes(&self, observed: &ManagementState) -> Vec<String> {
         let Ok(workload) = &self.workload else {
             return Vec::new();

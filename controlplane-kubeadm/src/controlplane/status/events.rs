@@ -175,12 +175,14 @@ fn from_error(report: &ReconcileReport, error: &ReconcileError) -> Option<Warnin
 fn from_wait(facts: &Facts, wait: &Wait) -> Option<WarningEvent> {
     match wait {
         Wait::Preflight(blocked) => from_preflight(facts, blocked),
-        Wait::LastHealthy(_) | Wait::Quorum(_) | Wait::OrphanedMember(_) => wait
-            .condition_message()
-            .map(|line| warning("ScaleDown", FAILED_SCALE_DOWN, line.message)),
+        Wait::LastHealthy(_) | Wait::NoSuccessor(_) | Wait::Quorum(_) | Wait::OrphanedMember(_) => {
+            wait.condition_message()
+                .map(|line| warning("ScaleDown", FAILED_SCALE_DOWN, line.message))
+        }
         Wait::Restoring
         | Wait::Terminating
         | Wait::Updating
+        | Wait::Successor
         | Wait::Draining(_)
         | Wait::Leaving(_)
         | Wait::OtherHook(_)

@@ -38,6 +38,7 @@ fn machine_fact(name: &str, holds: bool) -> MachineFact {
         ),
         shutdown: crate::controlplane::facts::Shutdown::Abrupt,
         has_ready_etcd_pod: holds,
+        has_ready_api_server: holds,
         has_etcd_pod: true,
         has_served: holds,
         rollout_reasons: Vec::new(),
@@ -89,6 +90,7 @@ fn facts(healthy: &[bool]) -> Facts {
         running: Vec::new(),
         receiver: None,
         successor_obstacle: None,
+        full_pool: None,
         tie_breaker: 0,
     }
 }

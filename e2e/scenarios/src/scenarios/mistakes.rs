@@ -54,7 +54,11 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     );
     invariants::hold(environment, shape).await?;
 
-    let stage = progress.stage("deleting the only control plane machine");
+    let stage = progress.stage("deleting all Machines");
+    delete_all_machines(environment, shape, progress).await?;
+    stage.done("");
+
+    let stage = progress.stage("giving up the only control plane machine");
     lose_control_plane(environment, shape).await?;
     stage.done("");
 
@@ -135,27 +139,63 @@ async fn delete_first_machine(environment: &Environment, shape: &Shape) -> Resul
     .await
 }
 
-/// Deletes the control plane machine of a cluster that serves. No other one may follow.
-async fn lose_control_plane(environment: &Environment, shape: &Shape) -> Result<()> {
+/// The cluster gets new machines, and keeps its data.
+async fn delete_all_machines(
+    environment: &mut Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    let identity = async |environment: &Environment| {
+        let workload = Kubectl::new(environment, shape).await?;
+        workload
+            .line("get namespace kube-system --output=jsonpath={.metadata.uid}")
+            .await
+    };
+    let before = identity(environment).await?;
     kubectl(
         environment,
         shape,
-        &["delete", "machines", "--selector", CONTROL_PLANE],
+        &["delete", "machines", "--all", "--timeout=200s"],
     )
     .await?;
-    wait::until(TIMEOUT, async || {
-        let get = [
-            "get",
-            "kubeadmcontrolplanes",
-            "--output=jsonpath={..conditions[*].message}",
-        ];
-        let messages = kubectl(environment, shape, &get).await?;
-        Ok(wait::met(
-            messages.contains("the cluster has served"),
-            || format!("the loss is not reported: {messages}"),
-        ))
-    })
+    steps::available(environment, shape, progress).await?;
+    steps::nodes_ready(environment, shape, progress).await?;
+    ensure!(
+        identity(environment).await? == before,
+        "the cluster has another etcd"
+    );
+    invariants::hold(environment, shape).await
+}
+
+/// Gives up the data of a cluster that serves, as its condition describes. No other machine may
+/// follow.
+async fn lose_control_plane(environment: &Environment, shape: &Shape) -> Result<()> {
+    let templates = ["delete", "dcsmachinetemplates", "--all"];
+    kubectl(environment, shape, &templates).await?;
+    let delete = [
+        "delete",
+        "machines",
+        "--wait=false",
+        "--selector",
+        CONTROL_PLANE,
+    ];
+    kubectl(environment, shape, &delete).await?;
+    let hook = format!("{PRE_TERMINATE_HOOK}/kcp-cleanup");
+    wait_for_message(
+        environment,
+        shape,
+        &format!("remove their annotation {hook}"),
+    )
     .await?;
+    let give_up = [
+        "annotate",
+        "machines",
+        "--selector",
+        CONTROL_PLANE,
+        &format!("{hook}-"),
+    ];
+    kubectl(environment, shape, &give_up).await?;
+    wait_for_message(environment, shape, "the cluster has served").await?;
     ensure!(
         !steps::machines(environment, shape)
             .await?
@@ -164,6 +204,21 @@ async fn lose_control_plane(environment: &Environment, shape: &Shape) -> Result<
         "a machine follows"
     );
     Ok(())
+}
+
+async fn wait_for_message(environment: &Environment, shape: &Shape, text: &str) -> Result<()> {
+    wait::until(TIMEOUT, async || {
+        let get = [
+            "get",
+            "kubeadmcontrolplanes",
+            "--output=jsonpath={..conditions[*].message}",
+        ];
+        let messages = kubectl(environment, shape, &get).await?;
+        Ok(wait::met(messages.contains(text), || {
+            format!("no condition has \"{text}\": {messages}")
+        }))
+    })
+    .await
 }
 
 /// Runs `kubectl replace`, and again after a conflict. kubectl reads the resource version first, so

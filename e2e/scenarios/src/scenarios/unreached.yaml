@@ -11,6 +11,7 @@ cluster-record-rule: a rule needs two control plane machines
 cluster-record-silence: an account that is locked
 create-certificates: the control plane provider creates them first
 credentials-record: a cluster that gets another Secret
+delete-left-nodes: the deletion of all Machines
 delete-leftover: a machine that is deleted while it is created
 delete-nodes: a recovery; crashed with --soak
 delete-objects: more than ten changes of a cluster with a backup
@@ -31,6 +32,7 @@ identity-add-finalizer: a DCSClusterIdentity
 identity-remove-finalizer: a DCSClusterIdentity
 identity-set-owners: a DCSClusterIdentity
 identity-status: a DCSClusterIdentity
+keep-machine: the deletion of all Machines
 label-backup-secret: a recovery; crashed with --soak
 label-infrastructure: a template whose machines have labels of their own
 label-referenced-secret: a Secret that the move would leave behind

@@ -314,7 +314,12 @@ async fn change(
             );
         }
         1 if has_three && configuration.has_health_check => lose_host(world, machine).await?,
-        2 if has_three => world.user.delete(MACHINE, machine),
+        2 if has_three && random.one_in(2) => world.user.delete(MACHINE, machine),
+        2 => {
+            for machine in &machines {
+                world.user.delete(MACHINE, text(machine, "/metadata/name"));
+            }
+        }
         3 => {
             world
                 .pause(random.between(Duration::from_secs(1), Duration::from_secs(200)))

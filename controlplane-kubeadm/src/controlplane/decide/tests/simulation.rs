@@ -23,6 +23,7 @@ struct SimulatedMachine {
     has_known_node: bool,
     deleting: Option<Timestamp>,
     has_hook: bool,
+    awaits_successor: bool,
     is_running: bool,
     /// Whether it was created from a broken spec, so that it never joins.
     has_broken_spec: bool,
@@ -38,6 +39,8 @@ struct World {
     has_broken_spec: bool,
     /// Whether the first `kubeadm init` has completed.
     initialized: bool,
+    /// Whether the provider has seen a Node.
+    has_served: bool,
     hosts: Vec<SimulatedMachine>,
     members: Vec<EtcdMember>,
     created_count: usize,
@@ -58,6 +61,8 @@ enum Event {
     BreakSpec,
     /// A user deletes a Machine.
     Delete(usize),
+    /// A user deletes all Machines.
+    DeleteAll,
     /// A Machine fails permanently, and a health check reports it.
     FailMachine(usize),
     PassTime,
@@ -73,6 +78,7 @@ fn event(breaks: u32) -> impl Strategy<Value = Event> {
         1 => Just(Event::ChangeSpec),
         1 => Just(Event::BreakSpec),
         1 => (0..8_usize).prop_map(Event::Delete),
+        1 => Just(Event::DeleteAll),
         1 => Just(Event::PassTime),
     ]
 }
@@ -86,6 +92,7 @@ impl World {
             version: 0,
             has_broken_spec: false,
             initialized: false,
+            has_served: false,
             hosts: Vec::new(),
             members: Vec::new(),
             created_count: 0,
@@ -121,6 +128,7 @@ impl World {
             ..settled(0)
         };
         facts.initialized = self.initialized;
+        facts.has_served = self.has_served;
         // Admission refuses `maxSurge` 0 for fewer than three replicas.
         facts.max_surge = if self.replicas < 3 { 1 } else { self.max_surge };
         let leader = self
@@ -165,6 +173,12 @@ impl World {
             set(&mut machine, machine::ETCD_MEMBER, false, "NotHealthy");
         }
         machine.has_ready_etcd_pod = host.is_running;
+        machine.has_ready_api_server = host.is_running;
+        if host.awaits_successor {
+            machine
+                .annotations
+                .insert(AWAITS_SUCCESSOR.to_owned(), String::new());
+        }
         if !host.is_running {
             if host.has_known_node {
                 for type_ in machine::HEALTH {
@@ -209,21 +223,15 @@ impl World {
                 self.version = self.version.wrapping_add(1);
                 self.has_broken_spec = matches!(event, Event::BreakSpec);
             }
+            Event::Delete(_) | Event::DeleteAll if self.initialized && !self.has_served => {}
             Event::Delete(index) => {
-                let is_remaining = |host: &SimulatedMachine| host.deleting.is_none();
-                let voters = self.hosts.iter().filter(|host| {
-                    is_remaining(host) && host.is_running && host.phase == Phase::Voter
-                });
-                let voters = voters.count();
-                let now = self.now;
-                // A user who deletes the last voter loses the cluster, whatever this provider
-                // decides.
-                if let Some(host) = self
-                    .hosts
-                    .get_mut(*index)
-                    .filter(|host| is_remaining(host) && (voters > 1 || host.phase != Phase::Voter))
-                {
-                    host.deleting = Some(now);
+                if let Some(host) = self.hosts.get_mut(*index) {
+                    host.deleting.get_or_insert(self.now);
+                }
+            }
+            Event::DeleteAll => {
+                for host in &mut self.hosts {
+                    host.deleting.get_or_insert(self.now);
                 }
             }
             Event::FailMachine(index) => {
@@ -285,7 +293,9 @@ impl World {
 
     /// Decides and performs one step.
     fn act(&mut self) -> Result<Step, Wait> {
-        let decision = next(&self.facts());
+        let facts = self.facts();
+        self.has_served |= self.initialized && facts.has_serving_machine();
+        let decision = next(&facts);
         if decision.is_remediation_over {
             self.remediation = None;
         }
@@ -293,6 +303,11 @@ impl World {
         match &next {
             Ok(Step::StopApiServer { .. }) => panic!("these API servers have no delay"),
             Ok(Step::UpdateOrDelete { .. }) => panic!("the feature gate is off"),
+            Ok(Step::Keep { machines }) => {
+                for machine in machines {
+                    self.host(machine).awaits_successor = true;
+                }
+            }
             Ok(Step::Create { init, .. }) => {
                 assert_eq!(*init, self.hosts.is_empty());
                 assert!(
@@ -317,6 +332,7 @@ impl World {
                     has_known_node: false,
                     deleting: None,
                     has_hook: true,
+                    awaits_successor: false,
                     is_running: true,
                     has_broken_spec: self.has_broken_spec,
                 });
@@ -336,9 +352,9 @@ impl World {
                 }
                 self.host(machine).has_hook = false;
                 let id = member(self.host(machine).index).id;
-                let alone = self.hosts.len() == 1;
+                let has_no_data = self.hosts.len() == 1 && !self.has_served;
                 assert!(
-                    alone || self.members.iter().all(|member| member.id != id),
+                    has_no_data || self.members.iter().all(|member| member.id != id),
                     "{machine} leaves a member behind"
                 );
             }

@@ -1,7 +1,7 @@
 //! What people and tools do to a control plane. None of it may cost a Machine or a certificate
 //! authority that was not deleted on purpose.
 
-use controlplane_kubeadm::api::names::SERVED;
+use controlplane_kubeadm::api::names::{CLEANUP_HOOK, SERVED};
 use futures::FutureExt;
 use kube_model::Propagation;
 use serde_json::{Value, json};
@@ -203,7 +203,7 @@ async fn replace(user: &User<'_>, replicas: u64) -> Done {
     Ok(())
 }
 
-/// The cluster is lost, and its status too. No empty one may replace it.
+/// The data is given up on purpose, and the status is lost too. No empty cluster may follow.
 pub(super) async fn delete_only_machine(user: &User<'_>) -> Done {
     let store = &user.world.user;
     let machines = store.list(MACHINE);
@@ -217,6 +217,11 @@ pub(super) async fn delete_only_machine(user: &User<'_>) -> Done {
         MACHINE,
         text(only, "/metadata/name"),
         Propagation::Background,
+    );
+    store.merge(
+        MACHINE,
+        text(only, "/metadata/name"),
+        json!({"metadata": {"annotations": {CLEANUP_HOOK: null}}}),
     );
     let is_refused = || {
         refuses_empty_cluster(store)
