@@ -7,6 +7,10 @@
 #   cause     what is wrong, or what is in progress
 #   cure      what to do, if a person has to act
 #   withClass what to do instead if the cluster has the class. Its variables stand in backticks.
+#   destroys  marks a cure that deletes, restores or switches off. `why` shows it only if the state of etcd allows that:
+#             `machine` for the Machine or its VM, `members` for a repair of the quorum, `data` for a restore;
+#             `other` if etcd loses nothing, or if the cure itself says what is given up
+#   safeCure  what `why` shows otherwise. A reason that no member of etcd can have needs none.
 #   messages  entries for messages that contain a text: a constant of `cluster_api::messages`, or one of core Cluster API
 #   first     the cause stops a control plane, and is named before what its Machines and the workers report
 #   minutes   time for which the state is normal: 0 by default; for `time` 60, counted from the last change
@@ -80,6 +84,7 @@
           cure: Correct the spec of the control plane, or delete the Machine so that a new Machine is created.
           withClass: >-
             Correct the variables in the cluster's file, or delete the Machine so that a new Machine is created.
+          destroys: machine
         no successor could start: &no-successor
           first: true
           waits: user
@@ -93,6 +98,8 @@
             Run `kubectl basalt restore CLUSTER --snapshot latest`. Without a snapshot, create the Cluster again. If you
             are restoring the management cluster, restore the Machine objects instead. If the Cluster is new, remove the
             annotation that the message names.
+          destroys: data
+          safeCure: If the VMs still run, restore the Machine objects from a backup of the management cluster.
         version skew policy:
           waits: user
           cause: The versions of the workers and of the control plane are too far apart.
@@ -254,6 +261,7 @@ DCSCluster:
       withClass: >-
         Ask an administrator to raise the limit, or change the setting in `placement`, `size`, `disks`, `extraDisks`,
         `versions`, `failureDomains` or the pool.
+      destroys: machine
     NoUsableHosts:
       waits: site
       cause: No host of a failure domain can run VMs.
@@ -278,6 +286,7 @@ DCSCluster:
       cure: >-
         To keep the cluster, remove the finalizer of the DCSCluster and apply its manifest again. To delete the cluster
         with all its VMs, delete the Cluster.
+      destroys: other
     Deleting: {waits: others, cause: 'The DCSCluster is deleted after its machines, volumes and rules.'}
 
 DCSMachine:
@@ -289,6 +298,7 @@ DCSMachine:
       cure: >-
         Create the pool. Or correct ipHostPoolRef of the DCSMachineTemplate, and delete the Machine to apply the change.
       withClass: Add the pool to the cluster's file, or name another one in `pool`.
+      destroys: machine
     PoolDeleting:
       waits: user
       cause: The DCSIpHostnamePool of the machine is being deleted, and has no other machines or volumes.
@@ -296,6 +306,7 @@ DCSMachine:
         Wait until the pool is deleted, and apply its manifest again. Or name another pool in the DCSMachineTemplate,
         and delete the Machine to apply the change.
       withClass: Wait until the pool is deleted, and apply the cluster's file again. Or name another pool in `pool`.
+      destroys: machine
     IPPoolExhausted:
       waits: user
       cause: All entries of the pool are in use, or have volumes of other clusters.
@@ -321,19 +332,25 @@ DCSMachine:
       waits: user
       cause: An IPAddressClaim of another component has the name of the machine.
       cure: Delete that IPAddressClaim, so that the provider can create its own claim.
+      destroys: other
     IPAddressClaimDeleted:
       waits: user
       cause: The IPAddressClaim of the machine was deleted, so another machine could get the same address.
       cure: Delete the Machine to replace it.
+      destroys: machine
+      safeCure: Exclude the machine's address from its pool, so that no other machine gets it.
     IPAddressChanged:
       waits: user
       cause: The IPAddressClaim and the VM of the machine have different addresses, for example after a restore.
       cure: Delete the Machine to replace it.
+      destroys: machine
+      safeCure: Exclude the VM's address from its pool, so that no other machine gets it.
     IPAddressNotSupported:
       waits: user
       cause: The IPAM provider assigned an address that nodes do not support.
       cure: Name a pool with IPv4 addresses in the DCSMachineTemplate, and delete the Machine to apply the change.
       withClass: Name a pool with IPv4 addresses in `pool`.
+      destroys: machine
     WaitingForIPAddressRelease:
       waits: user
       minutes: 2
@@ -343,6 +360,8 @@ DCSMachine:
       waits: user
       cause: Two machines use the same IP address.
       cure: Delete one of the two Machines.
+      destroys: machine
+      safeCure: Find out which of the two machines got the address last.
     AddressUnknown:
       waits: user
       cause: The IP address of a VM is unknown, so another machine could get the same address.
@@ -361,6 +380,7 @@ DCSMachine:
       waits: user
       cause: The entry of the machine was removed from the pool before its VM started.
       cure: Add the entry to the pool again, or delete the Machine.
+      destroys: machine
     AttachedElsewhere: {waits: others, cause: A persistent disk is still attached to another VM.}
     DiskError: {waits: others, cause: A persistent disk has an error. The DCSIpHostnamePool has the details.}
     RecordUnreadable: &record
@@ -396,10 +416,12 @@ DCSMachine:
         Correct the KubeadmConfigTemplate or the KubeadmControlPlane as the message describes, and delete the Machine to
         apply the change.
       withClass: Correct `files`, `boot` or the entry of the pool, as the message describes.
+      destroys: machine
     ClusterNotFound: &cluster-not-found
       waits: user
       cause: The Cluster of the machine does not exist.
       cure: Create the Cluster, or delete the machine.
+      destroys: other
   VMProvisioned:
     Provisioned: The VM exists and runs.
     WaitingForOwner:
@@ -407,6 +429,7 @@ DCSMachine:
       minutes: 2
       cause: No Machine owns the DCSMachine yet.
       cure: If no Machine refers to the DCSMachine, delete the DCSMachine.
+      destroys: other
     ClusterNotFound: *cluster-not-found
     DCSClusterNotFound: &infrastructure-not-found
       waits: user
@@ -446,10 +469,13 @@ DCSMachine:
       waits: site
       cause: The site did not expand a disk of the VM.
       cure: Expand the disk in DCS, or delete the Machine.
+      destroys: machine
     DuplicateVM:
       waits: user
       cause: Several VMs of the machine are running.
       cure: In DCS, keep one of these VMs and delete the others.
+      destroys: machine
+      safeCure: In DCS, find the VM whose Node has joined, and keep it running.
     AddressesContradict:
       waits: user
       cause: Two addresses or address ranges of the machine and its cluster conflict, so no VM is created.
@@ -457,25 +483,32 @@ DCSMachine:
         If the pool is wrong, correct the pool; with an IPAM provider, also delete the Machine. If the cluster's ranges
         or endpoint are wrong, create the cluster again. If your network allows these settings, annotate the DCSCluster
         with infrastructure.cluster.x-k8s.io/accept-addresses=true.
+      destroys: machine
     IPConflict:
       waits: user
       cause: Another VM, machine or load balancer already has the IP address.
       cure: >-
-        Remove or change the address in the pool or in serviceAddresses. Or delete the other user of the address, which
-        the message names.
+        Remove or change the address in the pool or in serviceAddresses. Or ask the owner of what the message names to
+        free the address.
     Restarting: {waits: time, minutes: 10, cause: 'The VM is being restarted, because its Machine is unhealthy.'}
     VMStopped:
       waits: user
       cause: The VM stopped before it was ready.
       cure: Start the VM in DCS, or delete the Machine.
+      destroys: machine
+      safeCure: Start the VM in DCS.
     VMNotRunning:
       waits: user
       cause: The VM does not run.
       cure: Start the VM in DCS, or delete the Machine to replace it.
+      destroys: machine
+      safeCure: Start the VM in DCS.
     VMNotFound:
       waits: user
       cause: The VM was deleted at the site.
       cure: Delete the Machine to replace it.
+      destroys: machine
+      safeCure: Check in DCS which control plane VMs exist, and start those that are stopped.
     VMLossUnconfirmed:
       waits: site
       cause: The manager of the site does not find VMs that may still exist.
@@ -484,10 +517,12 @@ DCSMachine:
       waits: user
       cause: The DCSMachine is a copy. Its VM belongs to another DCSMachine.
       cure: Delete the copied DCSMachine. The deletion changes nothing at the site.
+      destroys: other
     VMClaimDisputed: &claim-disputed
       waits: user
       cause: Two DCSMachines claim a VM whose description names no owner, so the provider does not change the VM.
       cure: Search all namespaces for the DCSMachines with this spec.vmUrn, and delete the wrong DCSMachine.
+      destroys: other
     AmbiguousName:
       waits: user
       cause: A name in the DCSMachineTemplate matches several objects of the site.
@@ -495,6 +530,7 @@ DCSMachine:
         Make the name unique in DCS. Or use another name in the DCSMachineTemplate, and delete the Machine to apply the
         change.
       withClass: Make the name unique in DCS, or use another name in `placement` or `versions`.
+      destroys: machine
     VMTemplateNotFound:
       waits: user
       cause: The site does not have the VM template.
@@ -504,6 +540,7 @@ DCSMachine:
       withClass: >-
         Create the VM template in DCS, or correct `versions[].vmTemplate`. To give up an upgrade, follow the runbook
         "Upgrade that cannot start".
+      destroys: machine
     VMTemplateWithoutCDROM:
       waits: user
       cause: The VM template has no CD-ROM drive, from which a VM reads its boot data.
@@ -516,6 +553,7 @@ DCSMachine:
         owner, and delete the Machine to apply the change.
       withClass: >-
         Correct `placement.computeCluster`, `failureDomains`, or failureDomain of the group in the cluster's file.
+      destroys: machine
     FolderNotFound:
       waits: user
       cause: The site does not have the folder.
@@ -523,6 +561,7 @@ DCSMachine:
         Create the folder in DCS. Or correct the name of the folder in the DCSMachineTemplate, and delete the Machine to
         apply the change.
       withClass: Create the folder in DCS, or correct `placement.folder`.
+      destroys: machine
     SwitchNotFound:
       waits: user
       cause: The site does not have the distributed switch.
@@ -530,6 +569,7 @@ DCSMachine:
         Correct the name in the pool. If the name comes from the DCSMachineTemplate, correct the template, and delete
         the Machine to apply the change.
       withClass: Correct `placement.switch` or `placement.portGroup`, or the name in the entry of the pool.
+      destroys: machine
     PortGroupNotFound:
       waits: user
       cause: The site does not have the port group.
@@ -537,11 +577,13 @@ DCSMachine:
         Correct the name in the pool. If the name comes from the DCSMachineTemplate, correct the template, and delete
         the Machine to apply the change.
       withClass: Correct `placement.switch` or `placement.portGroup`, or the name in the entry of the pool.
+      destroys: machine
     DatastoreNotFound:
       waits: user
       cause: The site does not have the datastore.
       cure: Correct the name of the datastore in the DCSMachineTemplate, and delete the Machine to apply the change.
       withClass: Correct the name of the datastore in `placement` or `extraDisks`.
+      destroys: machine
     SystemDiskTooSmall:
       waits: user
       cause: The requested system disk is smaller than the disk of the VM template.
@@ -549,6 +591,7 @@ DCSMachine:
         In the DCSMachineTemplate, increase `quantity` of the system disk, or set 0 for the size of the VM template.
         Then delete the Machine to apply the change.
       withClass: Increase `disks.systemGB`, or set 0 for the size of the VM template.
+      destroys: machine
     RecordUnreadable: *record
   GuestBooted:
     Joined: The node has joined the cluster.
@@ -561,6 +604,7 @@ DCSMachine:
       withClass: >-
         Read the error in the message, and correct its cause in the cluster's file, such as `versions`, `files`,
         `preKubeadmCommands` or `kubeletArguments`. If the VM has only lost power while kubeadm ran, delete the Machine.
+      destroys: machine
     NodeNotJoined:
       waits: user
       cause: The VM runs, but its node has not joined the cluster.
@@ -576,6 +620,7 @@ DCSMachine:
       waits: user
       cause: The provider could not find the boot medium to delete it. The file contains secrets, and may still exist.
       cure: In DCS, delete the file that the message names. The condition remains until the Machine is replaced.
+      destroys: other
   VMOwned:
     VMClaimDisputed: *claim-disputed
     TakeoverNotAllowed: &takeover-not-allowed
@@ -593,29 +638,39 @@ DCSMachine:
       cure: >-
         Set the annotation leave-to of the DCSCluster as the message describes. Then delete the Cluster in this
         management cluster.
+      destroys: other
     LeftToOtherManagementCluster:
       waits: user
       cause: The annotation leave-to of the DCSCluster leaves the VMs to another management cluster.
       cure: Delete the Cluster in this management cluster. The deletion changes nothing at the site.
+      destroys: other
   NetworkUpToDate:
     AddressDiffers:
       waits: user
       cause: The VM reports an IP address that differs from the address assigned to the machine.
       cure: Restore the assigned address inside the VM, or delete the Machine to replace it.
+      destroys: machine
+      safeCure: Restore the assigned address inside the VM.
     EntryChanged:
       waits: user
       cause: The pool entry was changed after the VM was created.
       cure: Undo the change of the pool entry, or delete the Machine to get a VM with the new settings.
+      destroys: machine
+      safeCure: Undo the change of the pool entry.
     EntryRemoved:
       waits: user
       cause: The address of the VM was removed from the pool.
       cure: Add the entry to the pool again, or delete the Machine.
+      destroys: machine
+      safeCure: Add the entry to the pool again.
   VMStopPending:
     Stopped: The VM is stopped.
     InUse:
       waits: user
       cause: The DCSMachine was deleted, but its Machine was not. The VM keeps running.
       cure: Drain the Node, and delete the Machine to replace it.
+      destroys: machine
+      safeCure: Leave the Machine as it is, which keeps its VM running.
     DrainSkipped:
       waits: user
       cause: The DCSMachine was deleted before its Machine, so Cluster API has not drained the Node. The VM keeps running.
@@ -627,12 +682,14 @@ DCSMachine:
       waits: site
       cause: The VM is assumed to be off. Its address and volumes stay reserved, so its replacement needs another entry.
       cure: Repair the host of the VM, or remove the VM in DCS. The provider then completes the deletion.
+      destroys: other
     WaitingForStop: {waits: time, cause: The VM is shutting down.}
     ForcedStop: {waits: time, cause: 'The VM did not shut down, so it is being powered off.'}
     VMMidTransition:
       waits: site
       cause: The VM remains in a state in which it cannot be stopped.
       cure: Check the tasks of the VM in DCS. If the VM is in the recycle bin, delete the VM there.
+      destroys: other
   Deleting:
     Deleting: {waits: others, cause: 'The VM, its boot medium and its pool entry are being released.'}
   Ready:
@@ -655,7 +712,7 @@ DCSMachine:
     VMNameConflict:
       waits: user
       cause: Another VM at the site already has the name that the machine needs.
-      cure: Rename or delete that VM in DCS, or change machineName of the pool entry.
+      cure: Change machineName of the pool entry, or ask the owner of that VM to rename it.
     DiskNotSupported:
       waits: user
       cause: The datastore does not support the provisioning type of a disk, such as thin or thick.
@@ -663,6 +720,7 @@ DCSMachine:
         Change `provisioning` or the datastore of the disk in the DCSMachineTemplate, and delete the Machine to apply
         the change.
       withClass: Change `placement.provisioning`, or the datastore in `placement` or `extraDisks`.
+      destroys: machine
     WaitingForFinalizers:
       waits: user
       cause: Another controller must remove its finalizer before the machine is deleted.
@@ -688,6 +746,7 @@ DCSMachine:
         Set cdRomDatastoreName of the DCSMachineTemplate to another datastore, and delete the Machine to apply the
         change.
       withClass: Set `placement.isoDatastore` to another datastore.
+      destroys: machine
     NotFound: &not-found
       waits: user
       cause: The site does not have an object that is needed.
@@ -705,6 +764,7 @@ DCSMachine:
         Free capacity at the site. Or select another datastore or compute cluster, and delete the Machine to apply the
         change.
       withClass: Free capacity at the site, or select another datastore or compute cluster in `placement`.
+      destroys: machine
     PlacementFailed: &placement
       waits: site
       cause: No host of the compute cluster can run the VM with its disks and networks.
@@ -744,6 +804,7 @@ DCSRemediation:
       waits: user
       cause: No Machine has the name of the DCSRemediation.
       cure: Delete the DCSRemediation. Only a MachineHealthCheck should create DCSRemediations.
+      destroys: other
     ControlPlaneMachine: &replaced
       waits: others
       cause: The Machine is replaced without a restart of its VM. The message gives the reason.
@@ -770,6 +831,7 @@ DCSIpHostnamePool:
       cure: >-
         Roll the machines out to another pool, or delete their Cluster. Then do what the message describes. Do not
         remove the finalizer, because the pool records which addresses and volumes are in use.
+      destroys: other
   # First word of lastError of a disk, which DiskErrors quotes.
   lastError:
     AttachedElsewhere:
@@ -782,6 +844,7 @@ DCSIpHostnamePool:
       cure: >-
         Restore the volume if you have a backup. Then set the pool's annotation recreate-volumes to the lost volume's
         URN. Without a restored volume, you get an empty volume. See the runbook "Lost volume".
+      destroys: other
     VolumeOfAnother:
       waits: user
       cause: >-
@@ -790,10 +853,12 @@ DCSIpHostnamePool:
       cure: >-
         Use a new pool with another name, and delete this pool. If only the names are the same, you can rename the other
         volume in DCS instead.
+      destroys: other
     VolumeClaimDisputed:
       waits: user
       cause: Two pools claim a volume that names no owner at the site, so the volume is neither attached nor deleted.
       cure: Search all namespaces for the pools that list the URN of the volume, and delete the wrong pool.
+      destroys: other
     VolumeLossUnconfirmed:
       waits: site
       cause: The site finds neither this volume nor any other volume, so its answer may be wrong.
@@ -807,7 +872,7 @@ DCSIpHostnamePool:
     DuplicateVolume:
       waits: user
       cause: Two volumes have the name of the disk.
-      cure: In DCS, delete or rename the volume that does not belong to the pool.
+      cure: In DCS, rename the volume that does not belong to the pool.
     SequenceOutOfRange:
       waits: user
       cause: The position of the persistent disk (its sequence number) is outside the range of its bus.
@@ -823,6 +888,7 @@ DCSIpHostnamePool:
       waits: user
       cause: The VM was deleted with its disk before the pool could take over that disk as a persistent disk.
       cure: Delete the Machine. Its replacement gets an empty volume.
+      destroys: machine
     ClaimMismatch:
       waits: user
       cause: >-
@@ -858,6 +924,8 @@ Site:
       cure: >-
         Repair the host, or let DCS restart the VMs on other hosts. If the host stays off, replace its Machines as the
         runbook "Failed host or datastore" describes.
+      destroys: machine
+      safeCure: Repair the host, or let DCS restart the VMs on other hosts.
     ComputeCluster:
       waits: site
       cause: No host of compute cluster NAME can run VMs.
@@ -869,6 +937,24 @@ Site:
         Repair the datastore or its connection to the hosts. Do not delete the Machines that have disks on this
         datastore.
     Manager: *site-unreachable
+
+# Not a kind: half of the members of etcd or more have no running VM.
+Etcd:
+  quorum:
+    Lost:
+      waits: user
+      cause: etcd has lost its quorum, because too few control plane VMs run.
+      cure: Run `kubectl basalt restore CLUSTER --repair`. Do not delete Machines.
+      destroys: members
+      safeCure: >-
+        Start the VMs in DCS. If one no longer boots, follow the runbook "Lost etcd quorum". Do not delete Machines.
+    AllLost:
+      waits: user
+      cause: etcd has lost its quorum, because no control plane VM runs.
+      cure: Run `kubectl basalt restore CLUSTER --snapshot latest`. Do not delete Machines.
+      destroys: data
+      safeCure: >-
+        Start the VMs in DCS. If one no longer boots, follow the runbook "Lost etcd quorum". Do not delete Machines.
 
 KubeadmConfig:
   DataSecretAvailable:
@@ -888,6 +974,7 @@ KubeadmConfig:
       waits: user
       cause: The bootstrap token in the boot data was deleted or has expired.
       cure: Delete the Machine. Its replacement gets a new token.
+      destroys: machine
   CertificatesAvailable:
     Available: The certificates of the cluster exist.
     InternalError:
@@ -932,6 +1019,7 @@ KubeadmControlPlane:
           cure: >-
             If the Node of a deleted machine remains, delete that Node. The provider removes the etcd member when the
             other members have a quorum.
+          destroys: other
         Failed to get etcd members: &etcd-unreachable
           waits: user
           minutes: 2
@@ -940,6 +1028,17 @@ KubeadmControlPlane:
             Test the connection with `kubectl port-forward` to port 2379 of an etcd pod. Gateways must forward
             WebSockets or SPDY, the API servers must reach the kubelets, and etcd must trust the CA in the Secret
             CLUSTER-etcd.
+        until a successor has the data of etcd:
+          waits: time
+          cause: All control plane Machines were deleted. They are replaced one at a time.
+        kept with the data of etcd, because: &kept
+          first: true
+          waits: user
+          cause: The deleted control plane Machines have the only copy of etcd's data, and can get no successor.
+          cure: >-
+            Correct the cause in the message. The provider then replaces the Machines. Only to give up all data of the
+            cluster, remove the annotation that the message names.
+          destroys: other
         to join before a Machine is deleted:
           waits: time
           minutes: 15
@@ -947,7 +1046,9 @@ KubeadmControlPlane:
     HealthUnknown:
       waits: others
       cause: The health of the members in the message is unknown.
-      messages: {Failed to get etcd members: *etcd-unreachable}
+      messages:
+        Failed to get etcd members: *etcd-unreachable
+        kept with the data of etcd, because: *kept
     InspectionFailed: {waits: others, cause: The workload cluster cannot be read yet.}
     ConnectionDown: &connection-down
       waits: user
@@ -956,6 +1057,8 @@ KubeadmControlPlane:
       cure: &unreachable-cure >-
         Check the control plane VMs, the load balancer, and the route to the control plane endpoint. If the VMs run and
         have a virtual address, follow the runbook "Lost virtual address".
+      messages:
+        kept with the data of etcd, because: *kept
   ControlPlaneComponentsHealthy: *control-plane-health
   Deleting:
     InUse:
@@ -966,6 +1069,7 @@ KubeadmControlPlane:
       cure: >-
         To keep the cluster, delete the KubeadmControlPlane again with --cascade=orphan, and apply its manifest again.
         To delete the cluster with all its VMs, delete the Cluster.
+      destroys: other
     WaitingForWorkersDeletion: {waits: others, cause: The control plane is deleted after the workers.}
     WaitingForMachineDeletion: {waits: others, cause: The control plane Machines are being deleted.}
   Reconciling:
@@ -1002,6 +1106,7 @@ KubeadmControlPlane:
       cure: >-
         Do what the message describes. You can also delete the EtcdRestore, but from the phase Fencing on, that can
         leave the cluster without a control plane.
+      destroys: other
   ScalingUp: *scaling-up
   RollingOut:
     NotRollingOut: All Machines have the desired spec.
@@ -1097,6 +1202,7 @@ EtcdRestore:
       cure: >-
         Read the console of the VM in DCS. To try again, delete the new Machine; the provider then creates another
         Machine.
+      destroys: other
     InternalError: *log
 
 CredentialRotation:
@@ -1114,6 +1220,10 @@ Machine:
       minutes: 5
       cause: A control plane component of the machine does not run.
       cure: Read the log of the component on the machine, or delete the Machine to replace it.
+      destroys: machine
+      safeCure: >-
+        Read the log of the component. If you cannot, restart the VM in DCS, unless the machine's certificates have
+        expired.
     Failed: *pod-failed
     Deleting: {waits: others, cause: The Machine is being deleted.}
     InspectionFailed: {waits: others, cause: The workload cluster or the Node cannot be read.}
@@ -1130,6 +1240,10 @@ Machine:
       cure: >-
         Describe the Pod keepalived-NODE in the namespace kube-system, and read its log. If its image is missing, push
         the image to the registry. Otherwise delete the Machine to replace it, one at a time.
+      destroys: machine
+      safeCure: >-
+        Describe the Pod keepalived-NODE in the namespace kube-system, and read its log. If its image is missing, push
+        the image to the registry.
     DoesNotExist: *keepalived
     Failed: *keepalived
     Deleting: {waits: others, cause: The Machine is being deleted.}
@@ -1141,7 +1255,14 @@ Machine:
       minutes: 5
       cause: The etcd member of the machine is not healthy.
       cure: Read the message. If the etcd member does not recover, delete the Machine to replace it.
+      destroys: machine
+      safeCure: Read the message, and the log of the Pod etcd-NODE in the namespace kube-system.
       messages:
+        NOSPACE:
+          first: true
+          waits: user
+          cause: etcd has reached its quota, and refuses all writes.
+          cure: Follow the runbook "Full etcd". A new Machine would not help.
         from learner to voter: {waits: time, cause: The new etcd member is copying the data.}
     HealthUnknown: {waits: others, cause: The etcd member has no pod that is known to be ready.}
     Deleting: {waits: others, cause: The Machine is being deleted.}
@@ -1156,6 +1277,8 @@ Machine:
       cure: >-
         If kubeadm has failed, or the VM has lost power meanwhile, delete the Machine to replace it.
         If somebody has removed the label or the taint in the message, add it again.
+      destroys: machine
+      safeCure: Give the Node the label and the taint in the message.
     InspectionFailed: {waits: others, cause: The workload cluster or the Node cannot be read.}
     ConnectionDown: {waits: others, cause: The API server of the workload cluster does not answer.}
     Deleting: {waits: others, cause: The Machine is being deleted.}
@@ -1205,6 +1328,10 @@ Machine:
       waits: user
       cause: The Node was deleted while its Machine exists.
       cure: Delete the Machine to replace it, or restart its kubelet.
+      destroys: machine
+      safeCure: >-
+        Restart the VM in DCS, so that its kubelet registers again. Then give the Node the label
+        node-role.kubernetes.io/control-plane, and a taint with that key and the effect NoSchedule.
     NodeStartupTimeout:
       waits: user
       cause: The Machine did not become a Node within the time limit of the MachineHealthCheck.
@@ -1230,6 +1357,8 @@ Machine:
       waits: user
       cause: The infrastructure object was deleted while its Machine exists.
       cure: Delete the Machine to replace it.
+      destroys: machine
+      safeCure: Check in DCS whether the VM still runs.
     InvalidConditionReported: *log
     InternalError: *log
   BootstrapConfigReady:
@@ -1279,6 +1408,7 @@ Machine:
       waits: user
       cause: The update in place failed.
       cure: Correct what the message reports, or delete the Machine.
+      destroys: machine
   Deleting:
     WaitingForPreDrainHook:
       waits: user

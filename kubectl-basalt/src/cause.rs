@@ -6,6 +6,7 @@
 
 mod conditions;
 mod control_plane;
+mod cure;
 mod site;
 mod version;
 
@@ -16,12 +17,15 @@ use jiff::{SignedDuration, Timestamp};
 use kube::{ResourceExt, core::DynamicObject};
 use serde::Serialize;
 
-pub use self::site::SitePart;
+pub use self::{
+    cure::{Etcd, Member, Vm},
+    site::SitePart,
+};
 use crate::{
     class,
     cluster::{ClusterView, Group, MachineView, last_change, pool_name},
     object::{Condition, ObjectReference, condition, deleted, is_true, number},
-    registry::{Actor, Registry},
+    registry::{Actor, Problem, Registry},
 };
 
 /// Conditions of a `DCSCluster` that concern the placement of VMs. No machine waits for them.
@@ -90,8 +94,9 @@ pub struct Finding {
     pub holds_up: Vec<String>,
     /// Names of the Machines that have the problem.
     pub machines: BTreeSet<String>,
+    /// The entry from which the cure is chosen when all affected Machines are known.
     #[serde(skip)]
-    cure_with_class: Option<String>,
+    problem: Option<Problem>,
     #[serde(skip)]
     state: State,
     #[serde(skip)]
@@ -144,19 +149,22 @@ pub struct Explainer<'a> {
 impl Explainer<'_> {
     /// Explains the state of a cluster.
     pub fn explain(&self, view: &ClusterView<'_>) -> Explanation {
-        let mut found = self.findings(view);
+        let etcd = Etcd::of(view);
+        let has_class = class::name_of(view.object) == class::NAME;
+        let with_cure = |mut finding: Finding| {
+            if let Some(problem) = finding.problem.take() {
+                finding.cure = etcd.cure(&problem, has_class, &finding.machines);
+            }
+            finding
+        };
+        let mut found: Vec<_> = self.findings(view).into_iter().map(with_cure).collect();
         for finding in &mut found {
             finding.holds_up = holds_up(view, finding);
         }
         let is_blocked = found.iter().any(|finding| finding.state == State::Blocked);
         let is_moving = found.iter().any(|finding| finding.state == State::Moving);
         if !is_blocked && !is_moving && !is_done(view) {
-            found.push(self.unexplained(view));
-        }
-        if class::name_of(view.object) == class::NAME {
-            for finding in &mut found {
-                finding.cure = finding.cure_with_class.take().or(finding.cure.take());
-            }
+            found.push(with_cure(self.unexplained(view)));
         }
         let (mut blockers, others): (Vec<_>, Vec<_>) = found
             .into_iter()
@@ -178,7 +186,7 @@ impl Explainer<'_> {
             state: State::Done,
             blockers,
             steps,
-            volumes: self.waiting_volumes(view),
+            volumes: self.waiting_volumes(view).map(with_cure),
         };
         explanation.settle();
         explanation
@@ -528,7 +536,7 @@ impl Finding {
             waits_for: Actor::Unknown,
             cause: String::new(),
             cure: None,
-            cure_with_class: None,
+            problem: None,
             next_try: None,
             held_up_by: None,
             holds_up: Vec::new(),

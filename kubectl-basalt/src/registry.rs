@@ -19,7 +19,8 @@ const INTRODUCTION: &str = "\
 # Conditions
 
 All conditions that the providers set, and the usual ones of core Cluster API. [`kubectl basalt why`](kubectl-basalt.md)
-finds the one that is the cause.
+finds the one that is the cause. It advises a deletion or a restore only if the state of etcd allows that, so ask it before
+you delete a control plane Machine.
 ";
 /// Time that a step may take until it is reported.
 const STEP_LIMIT: SignedDuration = SignedDuration::from_mins(60);
@@ -64,6 +65,20 @@ impl fmt::Display for Actor {
     }
 }
 
+/// What a cure deletes, restores or switches off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Destroys {
+    /// The Machine or its VM.
+    Machine,
+    /// The members of etcd that do not run.
+    Members,
+    /// The current data of etcd.
+    Data,
+    /// Nothing that etcd needs, or what the cure itself names as given up.
+    Other,
+}
+
 /// A reason that does not report the desired state.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -77,6 +92,11 @@ pub struct Problem {
     /// What to do instead in a cluster of the class, whose other objects are derived.
     #[serde(rename = "withClass")]
     pub with_class: Option<String>,
+    /// Marks both cures as destructive.
+    pub destroys: Option<Destroys>,
+    /// What to do if they are not safe.
+    #[serde(rename = "safeCure")]
+    pub safe_cure: Option<String>,
     /// Whether the cause stops a control plane, and is named before what its Machines and the
     /// workers report.
     #[serde(default)]
@@ -109,10 +129,13 @@ impl Problem {
         };
         let with_class = self.with_class.as_ref();
         let with_class = with_class.map(|cure| format!(" **With the class:** {cure}"));
+        let safe = self.safe_cure.as_ref();
+        let safe = safe.map(|cure| format!(" **If that could lose data:** {cure}"));
         format!(
-            "{} | {action}{}",
+            "{} | {action}{}{}",
             self.cause,
-            with_class.unwrap_or_default()
+            with_class.unwrap_or_default(),
+            safe.unwrap_or_default()
         )
     }
 }
@@ -124,7 +147,7 @@ pub enum Meaning {
     /// The state is as desired.
     Desired(String),
     /// It is not.
-    Problem(Problem),
+    Problem(Box<Problem>),
 }
 
 type Reasons = BTreeMap<String, Meaning>;

@@ -119,6 +119,14 @@ fn write_stopped_providers(text: &mut String, report: &Report) -> fmt::Result {
             "             kubectl logs {deployment} --namespace {namespace}"
         )?;
     }
+    let is_silent = |provider: &&StoppedProvider| provider.reason != Reason::ScaledToZero;
+    if report.stopped_providers.iter().filter(is_silent).count() > 1 {
+        writeln!(
+            text,
+            "Several providers stop together if etcd is full: see the runbook \"Full etcd\", or run \
+             `basalt-install rescue`."
+        )?;
+    }
     if !report.stopped_providers.is_empty() {
         writeln!(
             text,

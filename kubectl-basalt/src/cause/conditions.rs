@@ -208,7 +208,7 @@ impl Explainer<'_> {
             .iter()
             .filter(|(text, _)| condition.message.contains(text.as_str()));
         let special = matching.min_by_key(|(_, problem)| !problem.first);
-        let problem = special.map_or(problem, |(_, problem)| problem);
+        let problem = special.map_or(&**problem, |(_, problem)| problem);
         let since = if problem.waits == Actor::Time {
             changed
         } else {
@@ -229,8 +229,7 @@ impl Explainer<'_> {
             },
             waits_for: problem.waits,
             cause: problem.cause.clone(),
-            cure: problem.cure.clone(),
-            cure_with_class: problem.with_class.clone(),
+            problem: Some(problem.clone()),
             next_try: next_try(object, condition.type_),
             ..finding
         }

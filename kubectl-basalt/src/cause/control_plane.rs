@@ -3,18 +3,12 @@
 use cluster_api::{conditions::types::REMOTE_CONNECTION_PROBE, labels::SKIP_REMEDIATION};
 use kube::ResourceExt;
 
-use super::{
-    Explainer, Finding, Rank, State,
-    conditions::{IN_PROGRESS, recorded_time},
-};
+use super::{Etcd, Explainer, Finding, Member, Rank, State, Vm, conditions::IN_PROGRESS};
 use crate::{
-    cluster::{ClusterView, Group, MACHINE_RECORD, MachineView},
-    object::{ObjectReference, condition, deleted, is_true},
-    registry::Actor,
+    cluster::{ClusterView, Group, MachineView},
+    object::{Condition, ObjectReference, condition, is_true},
+    registry::{Actor, Meaning},
 };
-
-/// State of a VM that the site has not found, before the provider believes or doubts that.
-const MISSING: &str = "is missing at the site";
 
 impl Explainer<'_> {
     /// Reports a running rotation of credentials. Each change of a Machine counts as its progress.
@@ -92,71 +86,46 @@ impl Explainer<'_> {
             .into_iter()
             .filter_map(|type_| condition(view.object, type_));
         let probe = probes.find(|probe| probe.status != "True")?;
-        let group = view.groups.iter().find(|group| group.is_control_plane)?;
-        if group
-            .owner?
-            .data
-            .pointer("/spec/kubeadmConfigSpec/clusterConfiguration/etcd/external")
-            .is_some()
-        {
-            return None;
-        }
-        let has_node =
-            |machine: &&MachineView<'_>| machine.object.data.pointer("/status/nodeRef").is_some();
-        // A VM is deleted only after its member was removed.
-        let has_member =
-            |machine: &&MachineView<'_>| machine.infrastructure.and_then(deleted).is_none();
-        let members: Vec<_> = group
-            .machines
+        let members = Etcd::of(view).members;
+        let lost: Vec<_> = members
             .iter()
-            .filter(has_node)
-            .filter(has_member)
+            .filter(|member| member.vm != Vm::Running)
             .collect();
-        let loss = |machine: &&MachineView<'_>| {
-            let infrastructure = machine.infrastructure?;
-            let state = match condition(infrastructure, "VMProvisioned")?.reason {
-                "VMNotFound" => "is deleted",
-                "VMNotRunning" => "does not run",
-                // The provider waits half a minute before it reports that, because a site that
-                // starts may not list a VM.
-                _ => recorded_time(infrastructure, MACHINE_RECORD, "/missing_since")
-                    .map(|_| MISSING)?,
-            };
-            Some((machine.object.name_any(), state))
-        };
-        let lost: Vec<_> = members.iter().filter_map(loss).collect();
         if lost.is_empty() || lost.len() * 2 < members.len() {
             return None;
         }
-        let states: Vec<_> = lost
-            .iter()
-            .map(|(name, state)| format!("the VM of Machine {name} {state}"))
-            .collect();
-        let message = format!(
-            "{} of {} members are lost: {}",
-            lost.len(),
-            members.len(),
-            states.join(", ")
-        );
-        let certain = lost.iter().filter(|(_, state)| *state != MISSING).count();
-        let cure = if certain * 2 < members.len() {
-            "Check in DCS whether the VMs exist. The provider is still checking that. Do not \
-             delete Machines."
-        } else if probe.type_ != REMOTE_CONNECTION_PROBE {
-            // That condition follows from the states of the VMs, so it does not confirm them.
-            "Start the VMs in DCS. The API server has answered within the last minute, so ask \
-             again before you restore anything. Do not delete Machines."
-        } else {
-            "Start the VMs in DCS. If they are lost, run `kubectl basalt restore CLUSTER \
-             --repair`, or with `--snapshot latest` if none is left. Do not delete Machines."
+        let describe = |member: &&Member| {
+            let state = match member.vm {
+                Vm::Deleted => "is deleted",
+                Vm::Missing => "is missing at the site",
+                Vm::Stopped | Vm::Running => "does not run",
+            };
+            format!("the VM of Machine {} {state}", member.name)
+        };
+        let states: Vec<_> = lost.iter().map(describe).collect();
+        let entry = Condition {
+            type_: "quorum",
+            reason: if lost.len() < members.len() {
+                "Lost"
+            } else {
+                "AllLost"
+            },
+            ..probe
+        };
+        let Meaning::Problem(problem) = self.registry.find("Etcd", &entry)? else {
+            return None;
         };
         Some(Finding {
-            message,
-            cause: "etcd has lost its quorum, because too few control plane VMs run.".to_owned(),
-            cure: Some(cure.to_owned()),
-            cure_with_class: None,
-            waits_for: Actor::User,
-            machines: lost.into_iter().map(|(name, _)| name).collect(),
+            message: format!(
+                "{} of {} members are lost: {}",
+                lost.len(),
+                members.len(),
+                states.join(", ")
+            ),
+            cause: problem.cause.clone(),
+            problem: Some(*problem.clone()),
+            waits_for: problem.waits,
+            machines: lost.iter().map(|member| member.name.clone()).collect(),
             state: State::Blocked,
             rank: Rank::Prerequisite,
             ..self.finding(view.object, &probe, None)

@@ -123,8 +123,7 @@ impl Explainer<'_> {
             cause: problem
                 .cause
                 .replace("NAME", part.name.as_deref().unwrap_or_default()),
-            cure: problem.cure.clone(),
-            cure_with_class: problem.with_class.clone(),
+            problem: Some(*problem.clone()),
             ..Finding::of(infrastructure)
         };
         Some(held_up(finding, part, machine))

@@ -6,6 +6,7 @@
     reason = "helpers of tests fail as tests do"
 )]
 
+mod cures;
 mod doctor;
 mod new;
 mod outages;

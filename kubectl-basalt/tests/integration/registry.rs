@@ -80,6 +80,8 @@ const OTHER_NAMES: &[&str] = &[
     "Unknown",
     "Update",
     "UpdateMachine",
+    "VMNotFound",
+    "VMNotRunning",
 ];
 
 /// Returns the Rust files of a directory, without those that contain only tests.
@@ -202,7 +204,7 @@ fn problems_that_need_an_action_have_a_cure() {
         let Meaning::Problem(problem) = meaning else {
             continue;
         };
-        for problem in [problem].into_iter().chain(problem.messages.values()) {
+        for problem in [&**problem].into_iter().chain(problem.messages.values()) {
             let ends_by_itself = [Nothing, Others, Time].contains(&problem.waits);
             assert_eq!(
                 problem.cure.is_none(),
@@ -228,14 +230,17 @@ fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
         messages::ETCD_UNREACHABLE,
         messages::HAS_SERVED,
         messages::JOIN_BEFORE_DELETION,
+        messages::KEPT_WITH_DATA,
         messages::LAST_KEEPALIVED,
         messages::LEARNER_TO_VOTER,
         messages::LOCAL_ETCD,
         messages::NODE_HAS_KUBELET,
         messages::NOT_A_NODE,
         messages::NOT_CHECKED,
+        messages::NO_SPACE,
         messages::NO_SUCCESSOR,
         messages::TEMPLATE_MISSING,
+        messages::UNTIL_SUCCESSOR,
         messages::WITHOUT_MACHINE,
         messages::WOULD_BE_BLOCKED,
     ];
@@ -283,7 +288,7 @@ fn with_the_class_each_cure_names_what_the_file_has() {
         let Meaning::Problem(problem) = meaning else {
             continue;
         };
-        for problem in problem.messages.values().chain([problem]) {
+        for problem in problem.messages.values().chain([&**problem]) {
             let cure = problem.with_class.as_ref().or(problem.cure.as_ref());
             assert!(
                 !cure.is_some_and(|cure| derived.is_match(cure)),

@@ -1,6 +1,8 @@
 //! Causes in the control plane and its etcd.
 
-use cluster_api::messages::{ETCD_UNREACHABLE, HAS_SERVED, LEARNER_TO_VOTER, NO_SUCCESSOR};
+use cluster_api::messages::{
+    ETCD_UNREACHABLE, HAS_SERVED, KEPT_WITH_DATA, LEARNER_TO_VOTER, NO_SPACE, NO_SUCCESSOR,
+};
 use jiff::SignedDuration;
 use kubectl_basalt::registry::Actor;
 use kubectl_basalt::text;
@@ -40,7 +42,7 @@ fn lose_quorum(type_: &str, reason: &str) {
         );
         text::why(&state.explain(None).unwrap(), state.now).unwrap()
     };
-    assert!(!lose("demo-kcp-84l6s", "VMNotFound").contains("quorum"));
+    assert!(!lose("demo-kcp-84l6s", "VMNotFound").contains("lost its quorum"));
     let text = lose("demo-kcp-fp5rf", "VMNotRunning");
     assert!(
         text.lines()
@@ -69,14 +71,58 @@ fn lose_quorum(type_: &str, reason: &str) {
         "{text}"
     );
 
-    for removed in ["DCSMachine/demo-kcp-84l6s", "DCSMachine/demo-kcp-fp5rf"] {
-        state.objects.get_mut(removed).unwrap()["metadata"]["deletionTimestamp"] = json!(state.now);
+    for (name, object) in &mut state.objects {
+        if name.ends_with("Machine/demo-kcp-84l6s") || name.ends_with("Machine/demo-kcp-fp5rf") {
+            object["metadata"]["deletionTimestamp"] = json!(state.now);
+        }
     }
     assert!(
         !text::why(&state.explain(None).unwrap(), state.now)
             .unwrap()
             .contains("quorum")
     );
+}
+
+#[test]
+fn advises_a_restart_for_the_only_machine_without_its_node() {
+    let cure = |is_alone: bool| {
+        let mut state = changed("done", "Machine/demo-kcp-84l6s", |machine| {
+            set_condition(machine, condition("NodeReady", "False", "NodeDeleted", ""));
+        });
+        state.objects.retain(|name, _| {
+            !is_alone || !name.contains("Machine/demo-kcp-") || name.ends_with("84l6s")
+        });
+        for (name, machine) in &mut state.objects {
+            if name.starts_with("Machine/") {
+                machine["status"]["nodeRef"] = json!({"name": "node"});
+                set_condition(
+                    machine,
+                    condition("EtcdMemberHealthy", "True", "Healthy", ""),
+                );
+            }
+        }
+        blockers(&state).remove(0).cure.unwrap()
+    };
+    assert!(cure(true).starts_with("Restart the VM"), "{}", cure(true));
+    assert!(
+        cure(false).starts_with("Delete the Machine"),
+        "{}",
+        cure(false)
+    );
+}
+
+#[test]
+fn names_why_deleted_machines_are_kept_and_a_full_etcd() {
+    let kept = changed("done", CONTROL_PLANE, |object| {
+        let health = condition("EtcdClusterHealthy", "False", "NotHealthy", KEPT_WITH_DATA);
+        set_condition(object, health);
+    });
+    assert!(why(&kept).contains("give up all data"), "{}", why(&kept));
+    let full = changed("done", "Machine/demo-kcp-84l6s", |machine| {
+        let health = condition("EtcdMemberHealthy", "False", "NotHealthy", NO_SPACE);
+        set_condition(machine, health);
+    });
+    assert!(why(&full).contains("Full etcd") && !why(&full).contains("delete"));
 }
 
 #[test]
