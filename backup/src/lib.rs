@@ -8,6 +8,7 @@ mod controllers;
 mod data;
 mod export;
 mod import;
+mod local;
 pub mod manifests;
 pub mod metrics;
 mod objects;
@@ -32,6 +33,7 @@ use rustix::fs::Mode;
 pub use self::{
     controllers::{Volume, register},
     data::interface,
+    local::{Live, Local},
     objects::{Objects, collect_cluster, text},
     problem::{Problem, Reason, Result},
     store::{Backend, Credentials, Database, Key, Latest, Store},

@@ -37,9 +37,10 @@ pub enum Command {
     Up(Target),
     /// Find out why the cluster does not manage itself, and bring it back
     ///
-    /// The command proposes the least harmful way: start stopped VMs, replace lost machines, repair
-    /// the quorum of etcd, or restore a snapshot. Nothing changes before you confirm that. You can
-    /// interrupt it at any time, and run it again to continue.
+    /// The command asks each machine, and proposes the least harmful way: start or restart VMs,
+    /// compact a full etcd, replace lost machines, repair the quorum, or restore the newest data.
+    /// Nothing changes before you confirm that. You can interrupt it at any time, and run it again
+    /// to continue.
     ///
     /// On another computer, the folder needs only site.yaml, cluster.yaml and private/backup.key.
     Rescue(Rescue),

@@ -2,7 +2,7 @@
 
 use std::{net::Ipv4Addr, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, future::select_ok, stream};
 use kubectl_basalt::{
     access::push::{RegistryOperation, Trust},
@@ -22,12 +22,13 @@ use crate::{
     installation::Installation,
     kubernetes::Kubernetes,
     logins::{Login, Logins},
+    ownership::Evidence,
     registry::Registry,
     session::Session,
     share,
     state::{Phase, TestVm},
     store::Store,
-    vms::Listing,
+    vms::{Item, Listing},
 };
 
 /// Space for etcd and the logs.
@@ -91,7 +92,12 @@ impl<'a> Checks<'a> {
     }
 
     /// Adds what creating the cluster needs. Only the temporary cluster can validate its file.
-    pub async fn add_cluster(&mut self, session: &mut Session<'a>, logins: &Logins) {
+    pub async fn add_cluster(
+        &mut self,
+        session: &mut Session<'a>,
+        logins: &Logins,
+        store: &Store<'_>,
+    ) {
         let Installation {
             folder, cluster, ..
         } = self.installation;
@@ -102,7 +108,7 @@ impl<'a> Checks<'a> {
             ));
         }
         if let (Phase::Preparing, Some(adapter)) = (session.state.phase, &session.accepted) {
-            self.note("site", ensure_no_vms(adapter).await);
+            self.note("site", ensure_no_vms(adapter, store).await);
         }
         if session.state.phase == Phase::Preparing
             && !matches!(session.state.test_vm, TestVm::MayExist(_))
@@ -275,16 +281,31 @@ impl<'a> Checks<'a> {
 }
 
 /// A cluster whose VMs are off answers at none of its addresses.
-async fn ensure_no_vms(adapter: &Adapter<'_>) -> Result<()> {
-    let cluster = &adapter.installation.cluster;
-    for vm in Listing::read(adapter).await?.vms {
-        ensure!(
-            !cluster.names_vm(&vm.name) || vm.mark.is_none_or(|mark| mark.cluster != cluster.key()),
-            "the cluster already has the VM {}; use `rescue`, or delete it with `down --lost`",
-            vm.name
-        );
+async fn ensure_no_vms(adapter: &Adapter<'_>, store: &Store<'_>) -> Result<()> {
+    let file = &adapter.installation.cluster;
+    let key = file.key();
+    let listing = Listing::read(adapter).await?;
+    let has_name = |vm: &&Item| {
+        file.address_of_vm(&vm.name).is_some()
+            && vm.mark.as_ref().is_some_and(|mark| mark.cluster == key)
+    };
+    let Some(vm) = listing.vms.iter().find(has_name) else {
+        return Ok(());
+    };
+    let evidence = Evidence {
+        file,
+        stored: &store.objects().await,
+        has_created: false,
+    };
+    let manager = evidence.manager(&listing).ok().flatten();
+    let name = &vm.name;
+    if manager.is_some_and(|manager| vm.is_of(&key, &manager)) {
+        bail!("the cluster of this folder already has the VM {name}; `rescue` brings it back");
     }
-    Ok(())
+    bail!(
+        "the VM {name} belongs to a cluster {key} that may be another installation; run `init` \
+         with another name"
+    )
 }
 
 async fn apply_class(temporary: &Kubernetes<'_>) -> Result<()> {

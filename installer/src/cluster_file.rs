@@ -80,9 +80,16 @@ impl ClusterFile {
         self.pools.iter().map(ResourceExt::name_any)
     }
 
-    /// Returns whether an entry of a pool gives its VM this name.
-    pub fn names_vm(&self, name: &str) -> bool {
-        self.entries().any(|entry| entry["machineName"] == name)
+    /// Returns the address of the entry of a pool that gives its VM this name.
+    pub fn address_of_vm(&self, name: &str) -> Option<Ipv4Addr> {
+        let entry = self.entries().find(|entry| entry["machineName"] == name)?;
+        entry["ip"].as_str()?.parse().ok()
+    }
+
+    /// Returns the addresses in the pools.
+    pub fn machine_addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        self.entries()
+            .filter_map(|entry| entry["ip"].as_str()?.parse().ok())
     }
 
     fn entries(&self) -> impl Iterator<Item = &Value> {
@@ -138,9 +145,32 @@ impl ClusterFile {
     /// Returns the addresses that the machines will have, with the virtual one.
     pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         let endpoint = self.variable("controlPlaneEndpoint");
-        self.entries()
-            .map(|entry| &entry["ip"])
-            .chain(endpoint["vrid"].is_number().then_some(&endpoint["host"]))
-            .filter_map(|address| address.as_str()?.parse().ok())
+        let host = endpoint["host"]
+            .as_str()
+            .filter(|_| endpoint["vrid"].is_number());
+        self.machine_addresses()
+            .chain(host.and_then(|host| host.parse().ok()))
+    }
+}
+
+#[cfg(test)]
+impl ClusterFile {
+    /// Returns a file whose pool has the VM `prod-cp-1` at 10.0.1.11.
+    pub fn example() -> Self {
+        let text = "
+apiVersion: cluster.x-k8s.io/v1beta2
+kind: Cluster
+metadata: {name: prod}
+spec:
+  topology:
+    classRef: {name: basalt-v1}
+    variables: [{name: registry, value: {name: registry.example.com}}]
+---
+apiVersion: infrastructure.cluster.x-k8s.io/v1beta1
+kind: DCSIpHostnamePool
+metadata: {name: prod}
+spec: {pool: [{ip: 10.0.1.11, machineName: prod-cp-1}]}
+";
+        Self::parse(text).unwrap()
     }
 }

@@ -37,9 +37,9 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
     let is_replacement =
         session.state.phase == Phase::Preparing && installation.folder.kubeconfig().exists();
     if session.state.phase == Phase::SelfManaged || is_replacement {
-        let own = Kubernetes::own(installation)
-            .await
-            .context("`down --lost` deletes a cluster that no longer works")?;
+        let own = Kubernetes::own(installation).await.context(
+            "`rescue` brings back a cluster that no longer works, and `down --lost` deletes it",
+        )?;
         handover::ensure_alone(&own).await?;
         ensure_no_volumes_of_pods(&own).await?;
         session.adopt()?;
@@ -67,8 +67,8 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
         format!("\n{name} is deleted. {KEPT}")
     } else {
         format!(
-            "\nThis folder has no cluster, so none was deleted. If another folder has created \
-             {name},\n`down --lost` finds its VMs."
+            "\nThis folder has no cluster, so none was deleted. If it replaces the lost folder of \
+             {name},\n`down --lost` finds the VMs that have its addresses."
         )
     });
     Ok(())

@@ -63,6 +63,11 @@ impl Folder {
         self.private.join("backup.key")
     }
 
+    /// Returns the path of a kubeconfig with the address of one machine.
+    pub fn direct_kubeconfig(&self) -> PathBuf {
+        self.private.join("direct.kubeconfig")
+    }
+
     /// Returns the directory in which a rescue keeps objects.
     pub fn rescue(&self) -> PathBuf {
         self.private.join("rescue")

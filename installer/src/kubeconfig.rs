@@ -1,22 +1,38 @@
 //! Keeps the kubeconfig in the folder valid.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use backup::Objects;
+use crypto::pki::{self, EncryptionAlgorithm::EcdsaP256};
+use jiff::Timestamp;
+use kubeadm::{kubeconfig, pki::Purpose};
 use tempfile::NamedTempFile;
 
-use crate::{configuration, folder, kubernetes::Kubernetes, store::Store, waiting};
+use crate::{
+    configuration, folder,
+    kubernetes::{Kubernetes, explain},
+    store::Store,
+};
 
 /// Connects to the cluster. If the kubeconfig is lost, has expired, or is from before a rotation,
 /// the one in the last backup replaces it.
 pub async fn connect<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
+    match probe(store).await {
+        Ok(own) => Ok(own),
+        Err(error) => Err(explain(error, &store.installation.folder.kubeconfig()).await),
+    }
+}
+
+/// Like [`connect`], with only the cause in its error.
+pub async fn probe<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
     let installation = store.installation;
-    let own = Kubernetes::own(installation).await;
+    let path = installation.folder.kubeconfig();
+    let own = Kubernetes::probe(installation, path.clone()).await;
     if own.is_ok() {
         return own;
     }
     match recover(store).await {
-        Ok(()) => Kubernetes::own(installation).await,
-        Err(error) if installation.folder.kubeconfig().exists() => {
+        Ok(()) => Kubernetes::probe(installation, path).await,
+        Err(error) if path.exists() => {
             installation
                 .screen
                 .log(&format!("kubeconfig of the backup: {error:#}"));
@@ -26,21 +42,33 @@ pub async fn connect<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
     }
 }
 
-/// Like [`connect`], for a cluster that is known to return. While its machines start, it can stop
-/// answering again.
-pub async fn connect_patiently<'a>(store: &Store<'a>) -> Result<Kubernetes<'a>> {
-    waiting::retry(&store.installation.screen, async || connect(store).await).await
+/// Returns the kubeconfig in the last backup. If that is old, it gets a new certificate.
+pub async fn stored(store: &Store<'_>) -> Result<String> {
+    let objects = store.own().await?.contents.objects;
+    let objects = Objects(&objects);
+    let text = objects
+        .kubeconfig()
+        .context("the backup has no kubeconfig")?;
+    let text = String::from_utf8(text)?;
+    let now = Timestamp::now();
+    let has_expired = |certificate: &String| pki::expiry(certificate).is_ok_and(|end| end <= now);
+    let is_expired = kubeconfig::client_certificates(&text)
+        .iter()
+        .any(has_expired);
+    match objects.authority(Purpose::ClusterCa).filter(|_| is_expired) {
+        Some(authority) => Ok(kubeconfig::renew(&text, &authority, EcdsaP256, now)?),
+        None => Ok(text),
+    }
 }
 
 async fn recover(store: &Store<'_>) -> Result<()> {
     let installation = store.installation;
-    let objects = store.own().await?.contents.objects;
-    let stored = Objects(&objects)
-        .kubeconfig()
-        .context("the backup has no kubeconfig")?;
+    let stored = stored(store).await?;
+    let tried = folder::read_optional(&installation.folder.kubeconfig())?;
+    ensure!(tried.as_ref() != Some(&stored), "it is that of the folder");
     let candidate = NamedTempFile::new_in(&installation.folder.private)?;
     std::fs::write(&candidate, &stored)?;
-    Kubernetes::connect(installation, candidate.path().to_owned()).await?;
+    Kubernetes::probe(installation, candidate.path().to_owned()).await?;
     folder::replace(&installation.folder.kubeconfig(), stored)?;
     installation
         .screen

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use backup::transfer;
 use dcs_proto::MANAGEMENT_ID_LABEL;
 use k8s_openapi::api::core::v1::Secret;
@@ -37,6 +37,22 @@ pub fn is_paused(cluster: &DynamicObject) -> bool {
     cluster.data["spec"]["paused"] == true
 }
 
+fn connection(kubeconfig: &Path) -> Connection {
+    Connection {
+        kubeconfig: Some(kubeconfig.to_owned()),
+        ..Connection::default()
+    }
+}
+
+/// Adds the likely causes to an error of [`Kubernetes::probe`].
+pub async fn explain(error: anyhow::Error, kubeconfig: &Path) -> anyhow::Error {
+    let explained = outage::explain(error, &connection(kubeconfig)).await;
+    explained.context(format!(
+        "cannot use {} (`basalt-install rescue` finds out why)",
+        kubeconfig.display()
+    ))
+}
+
 #[derive(Clone)]
 pub struct Kubernetes<'a> {
     pub installation: &'a Installation,
@@ -47,24 +63,21 @@ pub struct Kubernetes<'a> {
 impl<'a> Kubernetes<'a> {
     /// Connects to the new cluster.
     pub async fn own(installation: &'a Installation) -> Result<Self> {
-        Self::connect(installation, installation.folder.kubeconfig()).await
+        let kubeconfig = installation.folder.kubeconfig();
+        match Self::probe(installation, kubeconfig.clone()).await {
+            Ok(own) => Ok(own),
+            Err(error) => Err(explain(error, &kubeconfig).await),
+        }
     }
 
     /// Fails unless the cluster accepts the login, and its etcd has a quorum.
-    pub async fn connect(installation: &'a Installation, kubeconfig: PathBuf) -> Result<Self> {
-        let connection = Connection {
-            kubeconfig: Some(kubeconfig.clone()),
-            ..Connection::default()
-        };
-        let client = read::connect(&connection, SILENCE).await?.client;
-        let probe = timeout(PROBE_TIMEOUT, read::management_cluster(&client)).await;
-        if let Err(error) = probe.context("the API server does not answer").flatten() {
-            let error = outage::explain(error, &connection).await;
-            return Err(error.context(format!(
-                "cannot use {} (`basalt-install rescue` finds out why)",
-                kubeconfig.display()
-            )));
-        }
+    pub async fn probe(installation: &'a Installation, kubeconfig: PathBuf) -> Result<Self> {
+        let client = read::connect(&connection(&kubeconfig), SILENCE)
+            .await?
+            .client;
+        let answer = timeout(PROBE_TIMEOUT, read::management_cluster(&client)).await;
+        let seconds = PROBE_TIMEOUT.as_secs();
+        answer.map_err(|_| anyhow!("no response within {seconds} s"))??;
         Ok(Self {
             installation,
             kubeconfig,

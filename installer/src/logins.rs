@@ -14,6 +14,7 @@ use kubectl_basalt::access::terminal;
 
 use crate::site_file::{ShareAddress, Site, SiteFile};
 
+const PULL_PASSWORD: &str = "BASALT_PULL_PASSWORD";
 const SITE_PASSWORD: &str = "BASALT_SITE_PASSWORD";
 
 #[derive(Clone)]
@@ -32,7 +33,11 @@ pub struct Logins {
 impl Logins {
     /// Asks for the passwords with which the installer itself works.
     pub fn ask(settings: &SiteFile) -> Result<Self> {
-        Self::ask_after(Login::at_site(&settings.site)?, settings)
+        Ok(Self {
+            site: Login::at_site(&settings.site)?,
+            push: Login::for_push(settings)?,
+            pull: None,
+        })
     }
 
     /// Returns whether there is a terminal or a variable for the password of the site.
@@ -40,23 +45,11 @@ impl Logins {
         io::stdin().is_terminal() || env::var_os(SITE_PASSWORD).is_some()
     }
 
-    /// Like [`Self::ask`], when the password of the site is known.
-    pub fn ask_after(site: Login, settings: &SiteFile) -> Result<Self> {
-        let push_user = settings.registry.push_user.as_deref();
-        Ok(Self {
-            site,
-            push: push_user
-                .map(|user| Login::ask(user, "registry", "BASALT_PUSH_PASSWORD"))
-                .transpose()?,
-            pull: None,
-        })
-    }
-
     /// Adds the login with which nodes pull images.
     pub fn with_pull_user(self, user: Option<&str>) -> Result<Self> {
         let ask = |user| match &self.push {
             Some(push) if push.user == user => Ok(push.clone()),
-            _ => Login::ask(user, "registry", "BASALT_PULL_PASSWORD"),
+            _ => Login::ask(user, "registry", PULL_PASSWORD),
         };
         Ok(Self {
             pull: user.map(ask).transpose()?,
@@ -72,6 +65,28 @@ impl Logins {
 impl Login {
     pub fn at_site(site: &Site) -> Result<Self> {
         Self::ask(&site.user, "site", SITE_PASSWORD)
+    }
+
+    pub fn for_push(settings: &SiteFile) -> Result<Option<Self>> {
+        let user = settings.registry.push_user.as_deref();
+        user.map(|user| Self::ask(user, "registry", "BASALT_PUSH_PASSWORD"))
+            .transpose()
+    }
+
+    pub fn for_pull(settings: &SiteFile) -> Result<Option<Self>> {
+        let user = settings.registry.pull_user.as_deref();
+        user.map(|user| Self::ask(user, "registry", PULL_PASSWORD))
+            .transpose()
+    }
+
+    /// Reads the entry of a [`Self::registry_secret`].
+    pub fn of_registry_entry(entry: &[u8]) -> Option<Self> {
+        let text = String::from_utf8(STANDARD.decode(entry.trim_ascii()).ok()?).ok()?;
+        let (user, password) = text.split_once(':')?;
+        Some(Self {
+            user: user.to_owned(),
+            password: password.to_owned(),
+        })
     }
 
     pub fn ask(user: &str, place: &str, variable: &str) -> Result<Self> {

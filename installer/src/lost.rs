@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use futures::future::join_all;
 use kubectl_basalt::access::terminal;
 
 use crate::{
@@ -11,7 +12,11 @@ use crate::{
     folder,
     installation::Installation,
     logins::Login,
+    ownership::Evidence,
+    probe::{Port, Ports},
     session::Session,
+    state::Phase,
+    store::Store,
     vms::{self, Action, Item, Listing},
 };
 
@@ -30,9 +35,15 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
     let key = cluster.key();
     let manager = match session.state.management_id.clone() {
         Some(known) => known,
-        None => listing.manager_of(&key)?.unwrap_or_default(),
+        None => find_manager(&session, &listing).await?,
     };
     screen.print(&preview(&listing, &key, &manager));
+    if let Some(answering) = answering_vm(installation, &listing, &manager).await {
+        screen.print(&format!(
+            "  WARNING   the API server on {answering} answers, so the cluster may be intact; \
+             `rescue` examines it"
+        ));
+    }
     ensure!(
         is_confirmed || terminal::confirms(&cluster.name).await?,
         "not confirmed; nothing was deleted"
@@ -63,6 +74,43 @@ pub async fn run(installation: &Installation, is_confirmed: bool) -> Result<()> 
         urns.len()
     ));
     Ok(())
+}
+
+/// Returns the ID in the marks of this folder's VMs, or one that nothing has. The login of a bucket
+/// is only asked for if the addresses prove nothing.
+async fn find_manager(session: &Session<'_>, listing: &Listing) -> Result<String> {
+    let installation = session.installation;
+    let evidence = Evidence {
+        file: &installation.cluster,
+        stored: &[],
+        has_created: session.state.phase != Phase::Preparing,
+    };
+    let found = match evidence.manager(listing) {
+        Err(_) if installation.folder.backup_key().exists() => {
+            let stored = &Store::ask(installation)?.objects().await;
+            Evidence { stored, ..evidence }.manager(listing)
+        }
+        found => found,
+    };
+    Ok(found?.unwrap_or_default())
+}
+
+/// Returns the name of a VM that is to be deleted, and whose API server accepts connections.
+async fn answering_vm(
+    installation: &Installation,
+    listing: &Listing,
+    manager: &str,
+) -> Option<String> {
+    let file = &installation.cluster;
+    let ask = async |vm: &Item| {
+        let ports = Ports::of(file.address_of_vm(&vm.name)?.into()).await;
+        (ports.api_server == Port::Open).then(|| vm.name.clone())
+    };
+    let own = listing
+        .vms
+        .iter()
+        .filter(|vm| vm.is_of(&file.key(), manager));
+    join_all(own.map(ask)).await.into_iter().flatten().next()
 }
 
 fn preview(listing: &Listing, cluster: &str, manager: &str) -> String {

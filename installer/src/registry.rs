@@ -53,6 +53,17 @@ impl Registry {
         self.pusher.check(image, operation).await
     }
 
+    /// Returns whether the registry has all images.
+    pub async fn is_complete(&self) -> Result<bool> {
+        for (index, image) in self.images.iter().enumerate() {
+            let directory = self.directory.join(index.to_string());
+            if !self.pusher.has(&directory, image).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Pushes what the registry lacks.
     pub async fn push_all(&self, show: impl Fn(&str)) -> Result<()> {
         for (index, image) in self.images.iter().enumerate() {

@@ -53,6 +53,7 @@ impl<'a> Session<'a> {
     pub async fn reset(&mut self) -> Result<()> {
         let folder = &self.installation.folder;
         folder::remove(&folder.kubeconfig())?;
+        folder::remove(&folder.direct_kubeconfig())?;
         self.state = State::default();
         self.state.save(folder)?;
         folder::remove(&folder.rescue())?;

@@ -63,13 +63,15 @@ pub fn prepare_backups(share: &Share) -> Result<u32> {
     Ok(directory.metadata()?.gid())
 }
 
-/// Keeps other computers from rescuing the same cluster while the file is open.
-pub fn lock_rescue(share: &Share, cluster: &str) -> Result<std::fs::File> {
+/// Keeps other computers from rescuing the same cluster while the file is open. A repair does not
+/// need the share, so it goes on without the file.
+pub fn lock_rescue(share: &Share, cluster: &str) -> Result<Option<std::fs::File>> {
     let path = share
         .directory
         .join(format!("rescue-{}.lock", cluster.replace('/', "_")));
-    let file = std::fs::File::create(&path)
-        .with_context(|| format!("cannot write {}; mount the share", path.display()))?;
+    let Ok(file) = std::fs::File::create(&path) else {
+        return Ok(None);
+    };
     // This fails for the file of another user, who has done the same.
     let _ = file.set_permissions(Permissions::from_mode(0o666));
     // A share without locks must not prevent a rescue.
@@ -77,7 +79,7 @@ pub fn lock_rescue(share: &Share, cluster: &str) -> Result<std::fs::File> {
         !matches!(file.try_lock(), Err(TryLockError::WouldBlock)),
         "another basalt-install is rescuing {cluster}; wait for it, or interrupt it"
     );
-    Ok(file)
+    Ok(Some(file))
 }
 
 pub fn check_space(directory: &Path, bytes: u64) -> Result<()> {

@@ -1,6 +1,6 @@
 //! What a later run cannot find out by itself. Each intent is recorded before its effect.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
@@ -11,8 +11,9 @@ use crate::folder::{self, Folder};
 
 pub const FILE: &str = "state.json";
 const FORMAT: u32 = 1;
-/// The format during a rescue, whose temporary cluster an earlier installer would erase.
-const RESCUE_FORMAT: u32 = 2;
+/// The format during a rescue, which an earlier installer could not continue. Format 2 is that of a
+/// rescue that saves no data.
+const RESCUE_FORMAT: u32 = 3;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -34,8 +35,13 @@ pub struct State {
 #[serde(rename_all = "camelCase")]
 pub struct Rescue {
     pub step: Step,
-    /// Without one, the quorum is repaired.
+    /// The snapshot to restore. That of the current data is known once it is saved.
     pub snapshot: Option<NamedTime>,
+    /// The member of etcd whose data is saved first.
+    pub current: Option<IpAddr>,
+    /// Whether that data is restored.
+    #[serde(default)]
+    pub restores_current: bool,
     /// Whether the cluster answers, so that its current objects and data are saved.
     pub is_rollback: bool,
     /// The Machines that are given up, because their VMs do not run.
@@ -46,6 +52,13 @@ pub struct Rescue {
     pub delete: Vec<String>,
 }
 
+impl Rescue {
+    /// Otherwise the quorum is repaired.
+    pub fn is_restore(&self) -> bool {
+        self.snapshot.is_some() || self.restores_current
+    }
+}
+
 /// Identifies a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedTime {
@@ -54,13 +67,15 @@ pub struct NamedTime {
 }
 
 /// The steps of a rescue, in their order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Step {
     /// The providers in the cluster may still act.
     #[default]
     Pausing,
     /// The temporary cluster gets paused objects.
     Importing,
+    /// The current data is stored. Before a restore, etcd refuses writes from then on.
+    Saving,
     /// Only in this step does the temporary cluster act.
     Restoring,
     /// The cluster gets paused objects.
@@ -137,7 +152,7 @@ impl State {
     fn parse(text: &str) -> Result<Self> {
         let stored: Value = serde_json::from_str(text)?;
         ensure!(
-            stored["format"] == FORMAT || stored["format"] == RESCUE_FORMAT,
+            (FORMAT..=RESCUE_FORMAT).any(|format| stored["format"] == format),
             "it has the format {}; use a later bundle",
             stored["format"]
         );
@@ -167,7 +182,21 @@ mod tests {
             "moved": [{"apiVersion": "v1", "kind": "Secret", "namespace": "default", "name": "a"}]
         }"#;
         assert!(State::parse(stored).unwrap().phase == Phase::MovingIn);
-        let error = State::parse(r#"{"format": 3}"#).err().unwrap();
+        let error = State::parse(r#"{"format": 4}"#).err().unwrap();
         assert!(error.to_string().contains("later bundle"));
+    }
+
+    #[test]
+    fn reads_a_rescue_of_format_2() {
+        let stored = r#"{
+            "format": 2, "phase": "SelfManaged", "testVm": "Untried", "origin": null, "moved": [],
+            "managementId": "id",
+            "rescue": {
+                "step": "Restoring", "snapshot": {"name": "s", "time": "2027-01-31T03:00:00Z"},
+                "isRollback": false, "lost": ["a"], "stop": [], "delete": []
+            }
+        }"#;
+        let rescue = State::parse(stored).unwrap().rescue.unwrap();
+        assert!(rescue.is_restore() && rescue.current.is_none() && !rescue.restores_current);
     }
 }

@@ -2,8 +2,10 @@
 
 use anyhow::{Context, Result, anyhow};
 use backup::{Backend, Credentials, Key, Latest};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use operations::backup::S3;
+use serde_json::Value;
 
 use crate::{
     folder,
@@ -19,6 +21,8 @@ pub struct Store<'a> {
     pub installation: &'a Installation,
     /// The access key, if the store is a bucket.
     pub login: Option<Login>,
+    /// The snapshot that is being restored, which can be of an earlier cluster with the name.
+    pub snapshot: Option<String>,
 }
 
 impl<'a> Store<'a> {
@@ -30,6 +34,7 @@ impl<'a> Store<'a> {
         Ok(Self {
             installation,
             login: login.transpose()?,
+            snapshot: None,
         })
     }
 
@@ -96,21 +101,53 @@ impl<'a> Store<'a> {
         self.key().map(drop)
     }
 
+    fn required_key(&self) -> Result<Key> {
+        let path = self.installation.folder.backup_key();
+        self.key()?
+            .with_context(|| format!("copy the backup key to {}", path.display()))
+    }
+
     /// Returns the backups of a cluster, which is named as in a mark.
     pub async fn find(&self, cluster: &str) -> Result<Option<Latest>> {
-        let path = self.installation.folder.backup_key();
-        let key = self
-            .key()?
-            .with_context(|| format!("copy the backup key to {}", path.display()))?;
+        let key = self.required_key()?;
         let (namespace, name) = cluster.split_once('/').unwrap_or_default();
         Ok(Latest::find(&self.backend()?, &key, namespace, name).await?)
     }
 
+    /// Returns the backups of the clusters that had the name of this one before.
+    pub async fn earlier(&self) -> Result<Vec<Latest>> {
+        let key = self.required_key()?;
+        let cluster = &self.installation.cluster;
+        Ok(Latest::earlier(&self.backend()?, &key, &cluster.namespace, &cluster.name).await?)
+    }
+
+    /// Returns when a cluster with the name of this one was last backed up.
+    pub async fn last_write(&self) -> Result<Option<Timestamp>> {
+        let cluster = &self.installation.cluster;
+        Ok(Latest::last_write(&self.backend()?, &cluster.namespace, &cluster.name).await?)
+    }
+
     /// Returns the backups of the cluster of this folder.
     pub async fn own(&self) -> Result<Latest> {
+        if let Some(name) = &self.snapshot {
+            for earlier in self.earlier().await? {
+                let snapshots = earlier.snapshots().await?;
+                if snapshots.iter().any(|snapshot| snapshot.name == *name) {
+                    return Ok(earlier);
+                }
+            }
+        }
         let cluster = self.installation.cluster.key();
         self.find(&cluster).await?.with_context(|| {
             format!("the store has no backup of {cluster}; check share and s3 in site.yaml")
         })
+    }
+
+    /// Returns the stored objects of that cluster, or none if they cannot be read.
+    pub async fn objects(&self) -> Vec<Value> {
+        let stored = self.own().await;
+        stored
+            .map(|latest| latest.contents.objects)
+            .unwrap_or_default()
     }
 }

@@ -56,6 +56,9 @@ pub async fn run(installation: &Installation) -> Result<()> {
         {
             session.adopt()?;
         }
+        if session.state.phase == Phase::Preparing {
+            mention_backups(&store).await;
+        }
         prepare(session, &logins, &store).await?;
         if session.state.phase != Phase::SelfManaged {
             install(session, &logins).await?;
@@ -67,6 +70,22 @@ pub async fn run(installation: &Installation) -> Result<()> {
     folder::remove(&folder.path.join(report::FILE))?;
     screen.print(&next_steps(installation));
     Ok(())
+}
+
+/// The owner of a lost cluster may have taken this command for `rescue`. The checks report a store
+/// that cannot be read.
+async fn mention_backups(store: &Store<'_>) {
+    let Installation {
+        cluster, screen, ..
+    } = store.installation;
+    if let Ok(Some(time)) = store.last_write().await {
+        screen.print(&format!(
+            "warning: the store has backups of a cluster {}, the last from {time}.\n\
+             This command creates an empty cluster, and keeps these backups. If that cluster was \
+             yours, and you want it back,\npress Ctrl-C, and run `rescue`.\n",
+            cluster.key()
+        ));
+    }
 }
 
 /// Does what a script can do for a finished installation without any password.
@@ -109,7 +128,7 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins, store: &Store<'_>) 
         let mut checks = Checks::of_import(session, logins).await?;
         checks.add_settings(logins, store).await;
         if session.state.phase != Phase::SelfManaged {
-            checks.add_cluster(session, logins).await;
+            checks.add_cluster(session, logins, store).await;
         }
         checks.finish()
     };

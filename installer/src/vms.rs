@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use kubectl_basalt::access::sites;
 use serde::Deserialize;
 
@@ -22,6 +22,9 @@ pub struct Item {
     pub urn: String,
     pub status: Status,
     pub mark: Option<Mark>,
+    /// What the guest tools of a VM report.
+    #[serde(default)]
+    pub addresses: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -59,25 +62,6 @@ impl Listing {
         adapter::json(command.arg("vms"), &sites::as_input(&adapter.secret)?)
             .await
             .context("cannot read the site; check the password, and site in site.yaml")
-    }
-
-    fn marks(&self) -> impl Iterator<Item = &Mark> {
-        self.vms
-            .iter()
-            .chain(&self.volumes)
-            .flat_map(|item| &item.mark)
-    }
-
-    /// Returns the ID of the management cluster of a cluster, unless the site has nothing of it.
-    pub fn manager_of(&self, cluster: &str) -> Result<Option<String>> {
-        let marks = self.marks().filter(|mark| mark.cluster == cluster);
-        let mut ids: BTreeSet<_> = marks.map(|mark| mark.management_cluster.clone()).collect();
-        ensure!(
-            ids.len() <= 1,
-            "the management clusters {ids:?} each have a cluster {cluster} at the site; find yours \
-             in the description of one of your VMs, and set it as managementId in private/state.json"
-        );
-        Ok(ids.pop_first())
     }
 
     /// Returns the clusters of the management cluster with an ID that have VMs.

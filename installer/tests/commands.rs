@@ -198,6 +198,13 @@ fn down_lost_deletes_only_the_confirmed_vms_of_its_cluster() {
     list(&vms);
     bundle.refuses("down prod --lost --yes", &["managementId"]);
     list(&vms[..2]);
+    bundle.refuses("down prod --lost --yes", &["neither their addresses"]);
+    let state = "prod/private/state.json";
+    let recorded = bundle
+        .read(state)
+        .replace(r#""managementId": null"#, r#""managementId": "a""#);
+    bundle.write(state, &recorded);
+    list(&vms);
     bundle.refuses("down prod --lost", &["not confirmed"]);
     assert!(!bundle.read("calls").contains("--delete"));
     // This adapter reports a success, and deletes nothing.

@@ -345,6 +345,7 @@ impl Context {
             options: self.etcd(backup).await?,
             workload,
             attempt,
+            needs_quorum: true,
         };
         let kubernetes = self.version_of(backup).unwrap_or_default();
         work.store(

@@ -23,6 +23,8 @@ pub struct Members {
     pub workload: Option<WorkloadClient>,
     /// Number of earlier failures. Each attempt begins with another member.
     pub attempt: usize,
+    /// Whether a member without a quorum is refused. It may lack acknowledged writes.
+    pub needs_quorum: bool,
 }
 
 /// A control plane machine.

@@ -184,6 +184,33 @@ impl Work<'_> {
         contents: &Contents,
         objects: Objects<'_>,
     ) -> Result<Verified> {
+        let (_, verified) = self.inspect(store, contents, objects).await?;
+        Ok(verified)
+    }
+
+    /// Returns the JSON values that a snapshot has below a folder of the API server.
+    pub async fn read(
+        &self,
+        store: &Store,
+        contents: &Contents,
+        folder: &str,
+    ) -> Result<Vec<Value>> {
+        let objects = Objects(&contents.objects);
+        let (mut database, _) = self.inspect(store, contents, objects).await?;
+        let mut found = Vec::new();
+        let mut add =
+            |_: &[u8], value: &[u8]| found.extend(serde_json::from_slice::<Value>(value).ok());
+        let folder = format!("{}/{folder}", objects.etcd_prefix());
+        database.scan(&folder, &mut add).await?;
+        Ok(found)
+    }
+
+    async fn inspect(
+        &self,
+        store: &Store,
+        contents: &Contents,
+        objects: Objects<'_>,
+    ) -> Result<(Box<dyn Opened>, Verified)> {
         let member = Identity {
             name: "verification".to_owned(),
             peer: ([127, 0, 0, 1], PEER_PORT).into(),
@@ -193,8 +220,7 @@ impl Work<'_> {
             token: &member.name,
             revision: 0,
         };
-        let (_, verified) = self.open(store, contents, objects, new).await?;
-        Ok(verified)
+        self.open(store, contents, objects, new).await
     }
 
     /// Makes the data of a new Machine from a snapshot, and keeps it under the token of its

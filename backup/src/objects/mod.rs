@@ -4,6 +4,7 @@ mod collect;
 mod references;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use crypto::pki::KeyPair;
 use kubeadm::{
     encryption::{self, Configuration},
     pki::Purpose,
@@ -78,6 +79,16 @@ impl<'a> Objects<'a> {
     /// Returns the administrator's kubeconfig of the cluster.
     pub fn kubeconfig(self) -> Option<Vec<u8>> {
         self.secret(&format!("{}-kubeconfig", self.cluster_name()), "value")
+    }
+
+    /// Returns a CA of the cluster with its key.
+    pub fn authority(self, purpose: Purpose) -> Option<KeyPair> {
+        let name = purpose.secret_name(self.cluster_name());
+        let entry = |key| String::from_utf8(self.secret(&name, key)?).ok();
+        Some(KeyPair {
+            certificate: entry("tls.crt")?,
+            key: entry("tls.key")?.into(),
+        })
     }
 
     pub(crate) fn has_external_etcd(self) -> bool {

@@ -14,6 +14,8 @@ use crate::{
 pub struct Member {
     pub client: EtcdClient,
     pub version: String,
+    /// Its snapshot has at least this revision.
+    pub revision: i64,
     is_leader: bool,
     /// It carries a connection through the API server.
     pub forward: Option<PortForward>,
@@ -90,6 +92,16 @@ async fn connect(
             )));
         }
     };
+    if !members.needs_quorum {
+        let status = client.status().await?;
+        return Ok(Member {
+            version: status.version,
+            revision: status.revision,
+            is_leader: false,
+            client,
+            forward,
+        });
+    }
     let view = client.view().await?;
     let own = view
         .members
@@ -100,6 +112,7 @@ async fn connect(
     let own = own.ok_or_else(unfit)?;
     Ok(Member {
         version: own.version.clone(),
+        revision: client.revision().await?,
         is_leader: own.id == view.leader,
         client,
         forward,

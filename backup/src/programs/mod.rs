@@ -113,12 +113,12 @@ impl Programs {
 impl Etcd for Programs {
     async fn upload(&self, members: &Members, store: &Store, file: &str) -> Result<Uploaded> {
         let member::Member {
-            mut client,
+            client,
             version,
+            revision,
             forward,
             ..
         } = member::choose(members).await?;
-        let revision = client.revision().await?;
         let folder = self.folder()?;
         let sealed = folder.path().join(SEALED);
         // The member keeps a transaction open while it sends, so a slow store must not delay it.

@@ -96,6 +96,7 @@ impl Setup {
             options: self.fixture.options.clone(),
             workload: None,
             attempt: 0,
+            needs_quorum: true,
         };
         let time = Timestamp::from_second(second).unwrap();
         let subject = Subject {
@@ -162,8 +163,8 @@ async fn first_release() -> Setup {
 async fn restores_a_snapshot_through_the_script_of_a_new_machine() {
     for release in testing::releases() {
         let setup = Setup::new(&release).await;
-        let (mut client, view) = setup.fixture.view(&setup.member, |_| true).await;
-        client.raise_no_space(view.members[0].id).await;
+        let mut client = setup.client().await;
+        client.refuse_writes().await.unwrap();
         let snapshot = setup.take(&setup.store, 1).await.unwrap();
         assert_eq!(
             (snapshot.revision, snapshot.secrets),

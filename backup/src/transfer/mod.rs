@@ -87,8 +87,8 @@ fn namespaces(objects: &[Value]) -> Vec<Value> {
     names.into_iter().map(namespace).collect()
 }
 
-/// Like [`create`], after removing the paused copies of these clusters. It is safe to repeat until
-/// a Cluster is resumed.
+/// Like [`create`], after removing the paused copies of these clusters. It removes nothing if a
+/// Cluster would be refused, and is safe to repeat until a Cluster is resumed.
 pub async fn replace(client: &Client, objects: &[Value]) -> Result<()> {
     let mut existing = Vec::new();
     for cluster in Objects(objects).of_kind("Cluster").map(Reference::to) {
@@ -101,11 +101,33 @@ pub async fn replace(client: &Client, objects: &[Value]) -> Result<()> {
             shown(cluster)
         );
     }
+    for cluster in order::named(Objects(objects).of_kind("Cluster")).into_values() {
+        let is_its_copy = |copy: &Value| Reference::to(copy) == Reference::to(cluster);
+        if existing.iter().any(is_its_copy) {
+            let accepted = ensure_accepted(client, cluster).await;
+            accepted.with_context(|| format!("{} would be refused", shown(cluster)))?;
+        }
+    }
     for object in order::replaced(&existing, objects) {
         let removed = remove_copy(&api(client, object)?, text(object, "/metadata/name")).await;
         removed.with_context(|| format!("cannot remove the copy of {}", shown(object)))?;
     }
     create(client, objects).await
+}
+
+/// Asks the webhooks about an object that exists. The API server notices the conflict last.
+async fn ensure_accepted(client: &Client, object: &Value) -> Result<()> {
+    let mut new = for_creation(object, &BTreeMap::new());
+    new["metadata"]["managedFields"] = Value::Null;
+    let dry_run = PostParams {
+        dry_run: true,
+        ..PostParams::default()
+    };
+    let api = api(client, object)?;
+    match api.create(&dry_run, &serde_json::from_value(new)?).await {
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+        created => Ok(created.map(drop)?),
+    }
 }
 
 /// Deletes the paused copy of an object as clusterctl does, so that nothing changes at the site.

@@ -196,7 +196,7 @@ impl EtcdClient {
     }
 }
 
-fn from_alarm_code(alarm: i32) -> Option<Alarm> {
+pub(crate) fn from_alarm_code(alarm: i32) -> Option<Alarm> {
     match AlarmType::try_from(alarm) {
         Ok(AlarmType::None) => None,
         Ok(AlarmType::Nospace) => Some(Alarm::NoSpace),

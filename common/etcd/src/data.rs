@@ -1,13 +1,14 @@
 //! Reads and changes the data of a member.
 
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use crate::{
-    Error, EtcdClient,
+    Alarm, Error, EtcdClient,
     api::{
         AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest,
         RangeRequest, SnapshotRequest, SnapshotResponse, alarm_request::AlarmAction,
     },
+    client::from_alarm_code,
 };
 
 /// Number of values in a page.
@@ -135,18 +136,18 @@ impl EtcdClient {
             .map_err(|status| self.refused("Put", &status))
     }
 
-    /// Removes all earlier revisions, and waits until they have left the database. Fails without a
-    /// write since the last compaction.
+    /// Removes all earlier revisions, and waits until they have left the database.
     pub async fn compact(&mut self) -> Result<(), Error> {
         let request = CompactionRequest {
             revision: self.revision().await?,
             physical: true,
         };
-        self.kv
-            .compact(request)
-            .await
-            .map(drop)
-            .map_err(|status| self.refused("Compact", &status))
+        match self.kv.compact(request).await {
+            // Nothing was written since the last compaction.
+            Err(status) if status.code() == Code::OutOfRange => Ok(()),
+            Err(status) => Err(self.refused("Compact", &status)),
+            Ok(_) => Ok(()),
+        }
     }
 
     /// Deletes a key. Succeeds if it does not exist.
@@ -162,12 +163,19 @@ impl EtcdClient {
 
     /// Ends all alarms, also those of members that no longer exist.
     pub async fn disarm(&mut self) -> Result<(), Error> {
+        self.end_alarms(|_| true).await
+    }
+
+    pub(crate) async fn end_alarms(&mut self, is_meant: fn(Alarm) -> bool) -> Result<(), Error> {
         let raised = self.maintenance.alarm(AlarmRequest::default()).await;
         for alarm in raised
             .map_err(|status| self.refused("Alarm", &status))?
             .into_inner()
             .alarms
         {
+            if !from_alarm_code(alarm.alarm).is_some_and(is_meant) {
+                continue;
+            }
             let action = AlarmAction::Deactivate.into();
             let request = AlarmRequest {
                 action,

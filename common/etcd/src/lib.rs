@@ -8,6 +8,7 @@
 mod client;
 mod data;
 pub mod peer;
+mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod tls;
@@ -19,6 +20,7 @@ use cluster_api::version::Version;
 pub use self::{
     client::EtcdClient,
     data::SnapshotStream,
+    status::MemberStatus,
     tls::{TlsError, client_config, connect_tls, connect_unverified, issue_client},
 };
 

@@ -21,8 +21,7 @@ use jiff::Timestamp;
 
 use crate::{
     CLIENT_PORT, ConnectOptions, Error, EtcdClient, EtcdClusterView, EtcdTimeouts, PEER_PORT,
-    api::{AlarmRequest, AlarmType, MemberAddRequest, alarm_request::AlarmAction},
-    client_config, issue_client, peer,
+    api::MemberAddRequest, client_config, issue_client, peer,
 };
 
 /// Returns the directory of all releases.
@@ -280,19 +279,5 @@ impl EtcdClient {
             .await
             .map(drop)
             .map_err(|status| self.refused("MemberAdd", &status))
-    }
-
-    /// Raises the alarm of a full database, after which the cluster refuses writes.
-    pub async fn raise_no_space(&mut self, member_id: u64) {
-        let action = AlarmAction::Activate.into();
-        let alarm = AlarmType::Nospace.into();
-        self.maintenance
-            .alarm(AlarmRequest {
-                action,
-                member_id,
-                alarm,
-            })
-            .await
-            .unwrap();
     }
 }

@@ -1,7 +1,12 @@
 //! Tests of the client against a real etcd.
 
+use std::fs;
+
+use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm::EcdsaP256};
+use jiff::{SignedDuration, Timestamp};
+
 use crate::{
-    Error,
+    Alarm, ConnectOptions, Error, EtcdTimeouts, issue_client,
     testing::{Fixture, eventually, free_address, releases},
 };
 
@@ -81,4 +86,66 @@ async fn refuses_a_server_certificate_of_another_ca() {
         .connect(members[0].client(), "n1")
         .await;
     assert!(matches!(connected, Err(Error::Connect { .. })));
+}
+
+#[tokio::test]
+#[ignore = "needs etcd; the api tier runs it"]
+async fn stops_and_resumes_writes_and_reports_a_member_without_a_quorum() {
+    for release in releases() {
+        let fixture = Fixture::new(&release);
+        let mut members = fixture.start(2).await;
+        let (mut client, _) = fixture.view(&members[0], |view| view.leader != 0).await;
+        client.put("/r/maps/a/large", &[0; 99]).await.unwrap();
+        client.put("/r/maps/b/small", &[0; 9]).await.unwrap();
+        client.refuse_writes().await.unwrap();
+        assert!(client.put("/r/late", b"").await.is_err());
+        let status = client.status().await.unwrap();
+        assert!(status.has_quorum && status.alarms == [Alarm::NoSpace]);
+        assert!(0 < status.size && status.size < status.quota);
+        let sizes = client.folder_sizes("/r").await.unwrap();
+        assert_eq!(sizes, [("maps/a".into(), 99), ("maps/b".into(), 9)]);
+        for _ in 0..2 {
+            client.compact().await.unwrap();
+        }
+        client.accept_writes().await.unwrap();
+        client.put("/r/late", b"").await.unwrap();
+
+        members[1].kill();
+        let alone = client.status().await.unwrap();
+        assert!(!alone.has_quorum && alone.revision == status.revision + 1);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs etcd; the api tier runs it"]
+async fn accepts_an_expired_certificate_only_on_request_and_only_of_its_ca() {
+    let release = releases().remove(0);
+    let mut fixture = Fixture::new(&release);
+    let member = fixture.start(1).await.remove(0);
+    fixture.view(&member, |_| true).await;
+    let config = CertificateConfig {
+        name: "n1",
+        organisations: &[],
+        dns: &[],
+        addresses: &[member.address.into()],
+        server: true,
+        client: true,
+    };
+    let past = Timestamp::now() - SignedDuration::from_hours(48);
+    let expired = pki::issue_for(1, &fixture.ca, &config, EcdsaP256, past).unwrap();
+    fs::write(fixture.folder().join("n1.crt"), &expired.certificate).unwrap();
+    fs::write(fixture.folder().join("n1.key"), &expired.key).unwrap();
+    assert!(fixture.connect(member.client(), "n1").await.is_err());
+
+    let client = issue_client(&fixture.ca, Timestamp::now()).unwrap();
+    for (authority, is_trusted) in [
+        (Fixture::new(&release).ca, false),
+        (fixture.ca.clone(), true),
+    ] {
+        fixture.options =
+            ConnectOptions::accepting_expired(&authority, &client, EtcdTimeouts::default())
+                .unwrap();
+        let connected = fixture.connect(member.client(), "n1").await;
+        assert_eq!(connected.is_ok(), is_trusted);
+    }
 }

@@ -7,7 +7,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use crypto::pki::{self, CertificateConfig, EncryptionAlgorithm, KeyPair};
 use jiff::Timestamp;
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -41,6 +41,22 @@ pub fn client_config(
     certificate: &[u8],
     key: &[u8],
 ) -> Result<Arc<ClientConfig>, TlsError> {
+    config_with(Expired::Refused, ca, certificate, key)
+}
+
+/// What happens to a server whose certificate has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Expired {
+    Refused,
+    Accepted,
+}
+
+fn config_with(
+    expired: Expired,
+    ca: &[u8],
+    certificate: &[u8],
+    key: &[u8],
+) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = RootCertStore::empty();
     for authority in certificates(ca, "etcd CA certificate")? {
         roots.add(authority)?;
@@ -51,6 +67,7 @@ pub fn client_config(
         ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     let verifier = Arc::new(WithoutName {
         roots: Some(roots),
+        expired,
         provider: provider(),
     });
     let mut config = builder
@@ -86,6 +103,22 @@ impl ConnectOptions {
         timeouts: EtcdTimeouts,
     ) -> Result<Self, TlsError> {
         let tls = client_config(
+            authority.certificate.as_bytes(),
+            client.certificate.as_bytes(),
+            client.key.as_bytes(),
+        )?;
+        Ok(Self { tls, timeouts })
+    }
+
+    /// Like [`Self::new`], and also trusts certificates of `authority` that have expired. That is
+    /// only for saving the data of such a member.
+    pub fn accepting_expired(
+        authority: &KeyPair,
+        client: &KeyPair,
+        timeouts: EtcdTimeouts,
+    ) -> Result<Self, TlsError> {
+        let tls = config_with(
+            Expired::Accepted,
             authority.certificate.as_bytes(),
             client.certificate.as_bytes(),
             client.key.as_bytes(),
@@ -161,6 +194,7 @@ where
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(WithoutName {
             roots: None,
+            expired: Expired::Accepted,
             provider,
         }));
     let mut config = match client {
@@ -208,6 +242,7 @@ fn to_pem(certificate: &CertificateDer<'_>) -> String {
 #[derive(Debug)]
 struct WithoutName {
     roots: Option<RootCertStore>,
+    expired: Expired,
     provider: Arc<CryptoProvider>,
 }
 
@@ -223,13 +258,22 @@ impl ServerCertVerifier for WithoutName {
         if let Some(roots) = &self.roots {
             let parsed = certificate.try_into()?;
             let algorithms = self.provider.signature_verification_algorithms.all;
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                roots,
-                intermediates,
-                now,
-                algorithms,
-            )?;
+            let verify = |time| {
+                verify_server_cert_signed_by_trust_anchor(
+                    &parsed,
+                    roots,
+                    intermediates,
+                    time,
+                    algorithms,
+                )
+            };
+            match verify(now) {
+                Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
+                    not_after,
+                    ..
+                })) if self.expired == Expired::Accepted => verify(not_after)?,
+                verified => verified?,
+            }
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -72,6 +72,8 @@ pub enum Fault {
     Truncate { bytes: u64 },
     /// The call is not processed, and returns 200 with an empty object.
     Ignore,
+    /// Answers with a list without items, as a manager that has lost its database might.
+    EmptyList,
     /// VRM ignores the fields of the body that have these JSON pointers.
     IgnoreFields(Vec<String>),
     /// The task that the call starts has a fault.

@@ -103,7 +103,12 @@ fn listing(vms: &[wire::Vm], volumes: &[wire::Volume]) -> Value {
     };
     let vms: Value = vms
         .iter()
-        .map(|vm| item(&vm.name, &vm.urn, &vm.status, marks::owner_of_vm(vm)))
+        .map(|vm| {
+            let mut listed = item(&vm.name, &vm.urn, &vm.status, marks::owner_of_vm(vm));
+            let nics = vm.vm_config.nics.iter().flatten();
+            listed["addresses"] = nics.flat_map(machines::addresses).collect();
+            listed
+        })
         .collect();
     let volumes: Value = volumes
         .iter()

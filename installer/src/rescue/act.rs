@@ -3,27 +3,30 @@
 //! Objects are copied and never moved, so no step has half of them. The temporary cluster acts only
 //! while the Cluster in the rescued one is paused, or has no API server.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow};
 use backup::{Objects, transfer};
 use dcs_proto::MANAGEMENT_ID_LABEL;
 use kubectl_basalt::access::read;
 use local_cluster::providers::DCS;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::{
     clusters::{self, Saved},
+    data::Data,
     files::Files,
-    machines, observe,
+    hosts, machines,
+    power::BOOT_TIME,
     restore::{self, Outcome},
 };
 use crate::{
     adapter::Adapter,
-    backups,
+    backups, class,
     installation::Installation,
     kubeconfig,
     kubernetes::{Kubernetes, is_paused},
     logins::Logins,
-    production, providers,
+    probe, production, providers,
     session::Session,
     state::{Rescue, Step},
     store::Store,
@@ -39,76 +42,116 @@ pub struct Steps<'a> {
     pub plan: Rescue,
 }
 
+enum Next {
+    Step(Step),
+    /// Nothing is deleted yet, and the rescue cannot go on for this reason.
+    TakeBack(anyhow::Error),
+    End,
+}
+
 impl Steps<'_> {
-    pub async fn run(&self, session: &mut Session<'_>) -> Result<()> {
-        let screen = &self.installation.screen;
-        let mut next = Some(self.plan.step);
-        while let Some(step) = next {
-            session.state.rescue = Some(Rescue {
-                step,
-                ..self.plan.clone()
-            });
-            session.adopt()?;
-            next = match step {
-                Step::Importing | Step::Restoring | Step::Returning if self.is_active().await? => {
-                    screen.print(
-                        "The cluster's own providers can act, so the other steps are left out.",
-                    );
-                    Some(Step::Resuming)
-                }
-                Step::Pausing => {
-                    screen.stage("Saving the objects", self.pause()).await?;
-                    Some(Step::Importing)
-                }
-                Step::Importing => {
-                    screen
-                        .stage(
-                            "Starting a temporary management cluster",
-                            self.import(session),
-                        )
-                        .await?;
-                    Some(Step::Restoring)
-                }
-                Step::Restoring if self.plan.snapshot.is_none() => {
-                    screen
-                        .stage("Repairing the quorum", self.restore(session))
-                        .await?;
-                    Some(Step::Resuming)
-                }
-                Step::Restoring => {
-                    screen
-                        .stage("Restoring the snapshot", self.restore(session))
-                        .await?;
-                    screen
-                        .stage("Completing the cluster", self.complete(session))
-                        .await?;
-                    Some(Step::Returning)
-                }
-                Step::Returning => {
-                    session.stop().await;
-                    screen
-                        .stage("Returning the objects", self.hand_back())
-                        .await?;
-                    Some(Step::Resuming)
-                }
-                Step::Resuming => {
-                    session.erase_temporary().await?;
-                    screen.stage("Resuming", self.resume()).await?;
-                    None
-                }
+    pub async fn run(&mut self, session: &mut Session<'_>) -> Result<()> {
+        let first = self.plan.step;
+        loop {
+            self.record(session)?;
+            let next = match self.perform(session, first).await {
+                Err(error) if self.plan.step < Step::Restoring => Next::TakeBack(error),
+                next => next?,
             };
+            match next {
+                Next::Step(step) => self.plan.step = step,
+                Next::End => return forget(session).await,
+                Next::TakeBack(cause) => {
+                    let screen = &self.installation.screen;
+                    screen.print(&format!("{cause:#}"));
+                    screen
+                        .stage("Taking the rescue back", self.take_back(session))
+                        .await?;
+                    return Err(
+                        cause.context("no Machine was deleted, and the rescue is taken back")
+                    );
+                }
+            }
         }
-        forget(session).await
+    }
+
+    fn record(&self, session: &mut Session<'_>) -> Result<()> {
+        session.state.rescue = Some(self.plan.clone());
+        session.adopt()
+    }
+
+    /// `first` is the step with which this run has begun.
+    async fn perform(&mut self, session: &mut Session<'_>, first: Step) -> Result<Next> {
+        let screen = &self.installation.screen;
+        if self.may_be_needless(first) && self.is_active().await? {
+            screen.print("The cluster's own providers can act, so the other steps are left out.");
+            self.accept_writes().await?;
+            return Ok(Next::Step(Step::Resuming));
+        }
+        Ok(Next::Step(match self.plan.step {
+            Step::Pausing => {
+                screen.stage("Saving the objects", self.pause()).await?;
+                Step::Importing
+            }
+            Step::Importing => {
+                let title = "Starting a temporary management cluster";
+                screen.stage(title, self.import(session)).await?;
+                Step::Saving
+            }
+            Step::Saving => {
+                self.save().await?;
+                Step::Restoring
+            }
+            Step::Restoring => {
+                let is_restore = self.plan.is_restore();
+                let title = if is_restore {
+                    "Restoring the snapshot"
+                } else {
+                    "Repairing the quorum"
+                };
+                if let Outcome::Refused(cause) = screen.stage(title, self.restore(session)).await? {
+                    return Ok(Next::TakeBack(anyhow!(cause)));
+                }
+                if !is_restore {
+                    return Ok(Next::Step(Step::Resuming));
+                }
+                screen
+                    .stage("Completing the cluster", self.complete(session))
+                    .await?;
+                Step::Returning
+            }
+            Step::Returning => {
+                session.stop().await;
+                screen
+                    .stage("Returning the objects", self.hand_back())
+                    .await?;
+                Step::Resuming
+            }
+            Step::Resuming => {
+                session.erase_temporary().await?;
+                screen.stage("Resuming", self.resume()).await?;
+                return Ok(Next::End);
+            }
+        }))
+    }
+
+    /// A user who has asked for an earlier snapshot gets it although the cluster answers, as long
+    /// as this run saves the current data.
+    fn may_be_needless(&self, first: Step) -> bool {
+        let plan = &self.plan;
+        let insists = plan.current.is_some() && plan.snapshot.is_some() && !plan.restores_current;
+        (Step::Importing..=Step::Returning).contains(&plan.step)
+            && !(insists && first <= Step::Saving)
     }
 
     /// Returns whether the cluster's own providers can act: its quorum has returned, or a person has
     /// rescued it since the last run. Silence does not prove the opposite, so a restore stops the
     /// old VMs again, and a repair keeps asking.
     async fn is_active(&self) -> Result<bool> {
-        let Ok(own) = kubeconfig::connect(self.store).await else {
+        let Ok(own) = probe::connect(self.store).await else {
             return Ok(false);
         };
-        if self.plan.snapshot.is_none() {
+        if !self.plan.is_restore() {
             return Ok(true);
         }
         let cluster = waiting::retry(&self.installation.screen, async || own.cluster().await);
@@ -117,16 +160,10 @@ impl Steps<'_> {
 
     /// Returns when a cluster that is being repaired answers.
     async fn until_repaired(&self) {
-        while Kubernetes::own(self.installation).await.is_err() {
+        while probe::connect(self.store).await.is_err() {
             tokio::time::sleep(waiting::INTERVAL).await;
         }
         self.installation.screen.detail("The cluster answers");
-    }
-
-    /// Stops the VMs whose providers cannot be paused.
-    async fn stop_vms(&self) -> Result<()> {
-        let urns = [&self.plan.stop[..], &self.plan.delete].concat();
-        vms::change(self.adapter, Action::Stop, &urns).await
     }
 
     fn files(&self) -> Files<'_> {
@@ -139,21 +176,103 @@ impl Steps<'_> {
             // The webhook of core is away for a moment whenever its leader changes.
             saved = waiting::retry(&self.installation.screen, async || {
                 let own = Kubernetes::own(self.installation).await?;
-                clusters::pause_and_save(&own).await.context(
-                    "cannot pause the Clusters; if core does not run, switch the control plane VMs off",
-                )
+                let paused = clusters::pause_and_save(&own).await;
+                paused.context("cannot pause the Clusters")
             })
             .await?;
         }
         let key = self.installation.cluster.key();
         let own = match saved.remove(&key) {
             Some(current) => current,
-            None => self.store.own().await?.contents.objects,
+            None => self.newest_objects().await?,
         };
         saved.insert(key, own);
         self.files().remove()?;
-        self.files().set_saved(&saved)?;
-        self.stop_vms().await
+        self.files().set_saved(&saved)
+    }
+
+    /// Returns the objects of a cluster that cannot be paused.
+    async fn newest_objects(&self) -> Result<Vec<Value>> {
+        if let Ok(own) = probe::connect(self.store).await
+            && own
+                .cluster()
+                .await?
+                .is_some_and(|cluster| clusters::pause_of(&cluster).is_none())
+        {
+            return own.objects().await;
+        }
+        Ok(self.store.own().await?.contents.objects)
+    }
+
+    fn own_objects(&self) -> Result<Vec<Value>> {
+        let own = self
+            .files()
+            .saved()?
+            .remove(&self.installation.cluster.key());
+        Ok(own.unwrap_or_default())
+    }
+
+    async fn save(&mut self) -> Result<()> {
+        let data = Data {
+            store: self.store,
+            objects: &self.own_objects()?,
+        };
+        let Some(member) = self.plan.current.filter(|_| self.plan.is_restore()) else {
+            data.try_to_save(self.plan.current).await;
+            return Ok(());
+        };
+        let saved = async {
+            data.refuse_writes(member).await?;
+            data.save(member).await
+        };
+        let saved = self
+            .installation
+            .screen
+            .stage("Stopping all writes, and saving the current data", saved)
+            .await?;
+        if self.plan.restores_current {
+            data.verify(saved.time).await?;
+            self.plan.snapshot = Some(saved);
+        }
+        Ok(())
+    }
+
+    /// Takes the first part of [`Self::save`] back. Without a quorum, that has changed nothing.
+    async fn accept_writes(&self) -> Result<()> {
+        let has_refused = self.plan.is_restore() && self.plan.step >= Step::Saving;
+        let Some(member) = self.plan.current.filter(|_| has_refused) else {
+            return Ok(());
+        };
+        let data = Data {
+            store: self.store,
+            objects: &self.own_objects()?,
+        };
+        let screen = &self.installation.screen;
+        let accepted = waiting::retry(screen, async || data.accept_writes(member).await);
+        if !matches!(timeout(BOOT_TIME, accepted).await, Ok(Ok(()))) {
+            screen.detail(
+                "warning: etcd may still refuse writes; run this command again to end that",
+            );
+        }
+        Ok(())
+    }
+
+    /// Leaves the VMs, etcd and the Clusters as the rescue has found them.
+    async fn take_back(&self, session: &mut Session<'_>) -> Result<()> {
+        session.stop().await;
+        session.state.rescue = Some(Rescue {
+            step: Step::Pausing,
+            ..self.plan.clone()
+        });
+        session.adopt()?;
+        if self.plan.step == Step::Restoring {
+            vms::change(self.adapter, Action::Start, &self.plan.stop).await?;
+        }
+        self.accept_writes().await?;
+        if self.plan.is_rollback {
+            return undo_pause(session, &probe::connect_patiently(self.store).await?).await;
+        }
+        forget(session).await
     }
 
     async fn import(&self, session: &mut Session<'_>) -> Result<()> {
@@ -168,11 +287,7 @@ impl Steps<'_> {
                 .await?;
         }
         session.active_temporary().await?;
-        let objects = self
-            .files()
-            .saved()?
-            .remove(&cluster.key())
-            .unwrap_or_default();
+        let objects = self.own_objects()?;
         if let Some(name) = cluster.identity() {
             transfer::create(&temporary.client, &self.identity(name)).await?;
         }
@@ -180,7 +295,7 @@ impl Steps<'_> {
             transfer::create(&temporary.client, &objects).await
         })
         .await?;
-        kubeconfig::save(&temporary).await
+        Ok(())
     }
 
     /// Returns an identity with the login of `site.yaml`, because no backup has the real one.
@@ -197,16 +312,17 @@ impl Steps<'_> {
         [secret, identity]
     }
 
-    async fn restore(&self, session: &mut Session<'_>) -> Result<()> {
+    async fn restore(&self, session: &mut Session<'_>) -> Result<Outcome> {
         let Installation {
             cluster, screen, ..
         } = self.installation;
         // A person or the site may have started them since an interrupted run.
-        self.stop_vms().await?;
+        vms::change(self.adapter, Action::Stop, &self.plan.stop).await?;
         let temporary = session.active_temporary().await?;
+        kubeconfig::save(&temporary).await?;
         production::apply_logins(&temporary, self.logins).await?;
         let processes = session.temporary().await?;
-        if self.plan.snapshot.is_some() {
+        if self.plan.is_restore() {
             backups::configure(&temporary, self.store).await?;
             processes.start_backups().await?;
         }
@@ -219,31 +335,16 @@ impl Steps<'_> {
         let before_confirmation =
             async || vms::change(self.adapter, Action::Delete, &self.plan.delete).await;
         let work = restore::run(&temporary, &self.plan, before_confirmation);
-        let outcome = tokio::select! {
-            outcome = processes.while_running(work) => outcome?,
-            () = self.until_repaired(), if self.plan.snapshot.is_none() => Outcome::Done,
-        };
-        let Outcome::Refused(cause) = outcome else {
-            return Ok(());
-        };
-        session.stop().await;
-        session.state.rescue = Some(Rescue {
-            step: Step::Pausing,
-            ..self.plan.clone()
-        });
-        session.adopt()?;
-        if self.plan.is_rollback {
-            take_back(session, &kubeconfig::connect_patiently(self.store).await?).await?;
-        } else {
-            forget(session).await?;
+        tokio::select! {
+            outcome = processes.while_running(work) => outcome,
+            () = self.until_repaired(), if !self.plan.is_restore() => Ok(Outcome::Done),
         }
-        bail!("no Machine was deleted, and the rescue is taken back: {cause}")
     }
 
     async fn complete(&self, session: &mut Session<'_>) -> Result<()> {
         let processes = session.temporary().await?;
         let temporary = processes.access.clone();
-        machines::delete(&temporary, &self.plan.lost).await?;
+        machines::delete(&temporary, self.store, &self.plan.lost).await?;
         processes
             .while_running(waiting::until(&temporary, Goal::Done))
             .await?;
@@ -258,7 +359,7 @@ impl Steps<'_> {
 
     async fn hand_back(&self) -> Result<()> {
         let screen = &self.installation.screen;
-        let own = kubeconfig::connect_patiently(self.store).await?;
+        let own = probe::connect_patiently(self.store).await?;
         // The providers of an old snapshot may not know all fields.
         providers::install(&own).await?;
         let objects = match self.files().returned()? {
@@ -269,6 +370,7 @@ impl Steps<'_> {
         let key = self.store.key()?.context("the backup key is missing")?;
         let keys = transfer::key_secrets(&objects, key.to_file().as_bytes());
         waiting::retry(screen, async || {
+            class::restore(&own, &objects).await?;
             transfer::replace(&own.client, &objects).await?;
             transfer::create(&own.client, &keys).await
         })
@@ -288,9 +390,9 @@ impl Steps<'_> {
 
     async fn resume(&self) -> Result<()> {
         let screen = &self.installation.screen;
-        let own = kubeconfig::connect_patiently(self.store).await?;
-        let mut listing = Listing::read(self.adapter).await?;
-        if self.plan.snapshot.is_some() {
+        let own = probe::connect_patiently(self.store).await?;
+        let listing = Listing::read(self.adapter).await?;
+        if self.plan.is_restore() {
             return waiting::retry(screen, async || {
                 clusters::resume_matching(&own, &listing).await
             })
@@ -300,19 +402,18 @@ impl Steps<'_> {
         waiting::retry(screen, async || clusters::undo_pause(&own).await).await?;
         // If the quorum has returned by itself, their VMs exist.
         let objects = waiting::retry(screen, async || own.objects().await).await?;
-        let existing = observe::take_machines(Objects(&objects), &mut listing.vms);
-        let mut lost = self.plan.lost.clone();
-        lost.retain(|name| {
-            existing
-                .iter()
-                .any(|machine| machine.name == *name && !machine.is(Status::Running))
-        });
-        machines::delete(&own, &lost).await
+        let existing = hosts::of(Objects(&objects), listing, &self.installation.cluster, "");
+        let down = existing.iter().filter(|host| !host.is(Status::Running));
+        let names = down
+            .flat_map(|host| &host.machine)
+            .map(|machine| machine.name.clone());
+        let lost: Vec<_> = names.filter(|name| self.plan.lost.contains(name)).collect();
+        machines::delete(&own, self.store, &lost).await
     }
 }
 
-/// Ends a rescue that has at most paused Clusters and stopped VMs.
-pub async fn take_back(session: &mut Session<'_>, own: &Kubernetes<'_>) -> Result<()> {
+/// Ends a rescue that has at most paused Clusters.
+pub async fn undo_pause(session: &mut Session<'_>, own: &Kubernetes<'_>) -> Result<()> {
     let screen = &session.installation.screen;
     waiting::retry(screen, async || clusters::undo_pause(own).await).await?;
     forget(session).await

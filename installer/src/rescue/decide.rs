@@ -1,49 +1,28 @@
 //! Chooses the least harmful way to bring the cluster back.
+//!
+//! The ways are tried in the order of their harm. Without a flag, none gives up data of which any
+//! fact shows that it may still exist.
+
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeSet, net::IpAddr};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use etcd::Alarm;
 use operations::backup::Snapshot;
 
+use super::facts::{Backups, Facts, Host, Server};
 use crate::{
+    probe::Port,
     state::{NamedTime, Rescue},
-    vms::{Item, Status},
+    vms::Status,
 };
 
-/// What the site, the cluster and the store show.
-pub struct Facts {
-    pub server: Server,
-    /// The Machines that have had a VM: those in the cluster, or else those of the last backup.
-    pub machines: Vec<Machine>,
-    /// VMs with the mark of the cluster, and without one of these Machines.
-    pub other_vms: Vec<Item>,
-    /// The snapshots, newest first, or why the backups cannot be read.
-    pub snapshots: Result<Vec<Snapshot>, String>,
-}
-
-/// The API server of the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Server {
-    Silent,
-    /// It answers, but lacks the Cluster, or has the paused one of an unfinished rescue.
-    WithoutCluster,
-    Working,
-}
-
-pub struct Machine {
-    pub name: String,
-    pub is_control_plane: bool,
-    pub is_deleted: bool,
-    /// `None` if the site no longer lists it.
-    pub vm: Option<Item>,
-}
-
-impl Machine {
-    pub fn is(&self, status: Status) -> bool {
-        self.vm.as_ref().is_some_and(|vm| vm.status == status)
-    }
-}
+const RUNBOOK: &str = "follow the runbook \"Management cluster that does not answer\"";
 
 /// What the flags ask for.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub enum Request<'a> {
     LeastHarm,
     Repair,
@@ -56,299 +35,388 @@ pub enum Way {
     Wait,
     /// Start the VMs with these URNs.
     Start(Vec<String>),
+    /// Restart the VMs with these URNs one at a time, after the data of a member is saved.
+    Restart {
+        urns: Vec<String>,
+        current: Option<IpAddr>,
+    },
+    /// Compact and defragment the members at these addresses, and end their alarm.
+    Compact(Vec<IpAddr>),
     /// Delete these Machines. A health check does not replace so many at once.
     Replace(Vec<String>),
     /// Repair the quorum or restore a snapshot, from the temporary cluster.
     FromOutside(Rescue),
 }
 
-/// Whether the API server returns when the stopped VMs have started.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Return {
-    Expected,
-    /// The majority seems lost. But the backup can still have a Machine that a rollout has deleted
-    /// in the last minute, together with its member of etcd.
-    Possible,
-    Impossible,
-}
-
-impl Facts {
-    pub fn control_plane(&self) -> impl Iterator<Item = &Machine> {
-        self.machines
-            .iter()
-            .filter(|machine| machine.is_control_plane)
-    }
-
-    pub fn vms(&self) -> impl Iterator<Item = &Item> {
-        self.machines
-            .iter()
-            .flat_map(|machine| &machine.vm)
-            .chain(&self.other_vms)
-    }
-
-    /// Returns whether half of the control plane VMs or more are in none of these states.
-    fn lacks_majority(&self, states: &[Status]) -> bool {
-        let is_down = |machine: &&Machine| !states.iter().any(|status| machine.is(*status));
-        let down = self.control_plane().filter(is_down).count();
-        down > 0 && down * 2 >= self.control_plane().count()
-    }
-
-    fn names(&self, is_meant: impl Fn(&Machine) -> bool) -> Vec<String> {
-        let meant = self.machines.iter().filter(|machine| is_meant(machine));
-        meant.map(|machine| machine.name.clone()).collect()
-    }
-
-    fn backups(&self) -> Result<&[Snapshot]> {
-        self.snapshots
-            .as_deref()
-            .map_err(|problem| anyhow!("a repair or a restore needs the backups: {problem}"))
-    }
-}
-
 pub fn way(facts: &Facts, request: Request<'_>) -> Result<Way> {
-    match request {
-        Request::Snapshot(name) => return restore(facts, name),
-        Request::Repair => return repair(facts),
-        Request::LeastHarm => {}
+    if let Some(host) = facts
+        .hosts
+        .iter()
+        .find(|host| host.vm.is_none() && host.answers())
+    {
+        bail!(
+            "{} answers, but the site does not list it; repair the site's manager (VRM), or \
+             correct site in site.yaml. Nothing is changed until both agree",
+            host.name()
+        );
     }
-    // A VM without a Machine can have the etcd from before a restore.
-    let kept = facts.machines.iter().filter(|machine| !machine.is_deleted);
-    let unknown = facts.other_vms.iter().filter(|_| facts.machines.is_empty());
-    let stopped = urns(
-        kept.flat_map(|machine| &machine.vm).chain(unknown),
-        Status::Stopped,
+    let clusters: BTreeSet<_> = facts.members().map(|(_, member)| member.cluster).collect();
+    ensure!(
+        clusters.len() <= 1,
+        "the machines belong to {} different etcd clusters, whose revisions cannot be compared; \
+         find out which is the one from the last restore, and keep only its VMs running",
+        clusters.len()
     );
-    if !stopped.is_empty() {
-        return Ok(Way::Start(stopped));
+    match request {
+        Request::LeastHarm => least_harm(facts),
+        Request::Repair => repair(facts),
+        Request::Snapshot(name) => restore_snapshot(facts, name),
     }
-    let lost = facts.names(|machine| machine.vm.is_none() && !machine.is_deleted);
+}
+
+fn least_harm(facts: &Facts) -> Result<Way> {
+    let can_start = |host: &&Host| host.is(Status::Stopped) && !facts.is_expired(host);
+    let stopped: Vec<_> = facts.in_use().filter(can_start).collect();
+    let is_expired = !facts.has_current_objects()
+        && facts
+            .in_use()
+            .any(|host| host.may_have_etcd() && facts.is_expired(host));
+    if is_expired && !stopped.iter().any(|host| host.may_have_etcd()) {
+        return restore_expired(facts);
+    }
+    if !stopped.is_empty() {
+        ensure!(
+            !facts.tried.start,
+            "a VM has stopped again; read its console at the site"
+        );
+        return Ok(Way::Start(urns(stopped)));
+    }
+    ensure!(
+        !facts.in_use().any(|host| host.has_alarm(Alarm::Corrupt)),
+        "etcd reports that the data of its members differs, and only you can tell which is right; \
+         `etcdctl alarm list` names the member. --snapshot saves the current data, and then restores \
+         earlier data"
+    );
+    if facts.in_use().any(|host| host.has_alarm(Alarm::NoSpace)) {
+        ensure!(
+            !facts.tried.compaction,
+            "etcd is full again; delete objects that you do not need, which still works, and run \
+             this command again"
+        );
+        let addresses = facts.members().filter_map(|(host, _)| host.address);
+        return Ok(Way::Compact(addresses.collect()));
+    }
     match facts.server {
-        Server::Working if lost.is_empty() => Ok(Way::Wait),
-        Server::Working => Ok(Way::Replace(lost)),
-        Server::WithoutCluster => restore(facts, "latest"),
-        Server::Silent if facts.vms().any(|vm| vm.status == Status::Unknown) => bail!(
-            "the state of a VM is unknown, so it may still have the newest data; bring its host \
-             back, or give it up with --repair or --snapshot"
-        ),
-        Server::Silent
-            if !facts.machines.is_empty()
-                && !urns(&facts.other_vms, Status::Running).is_empty() =>
+        Server::Working | Server::WithoutProviders => complete(facts),
+        Server::WithoutCluster => restore_current(facts),
+        Server::Unreachable => Err(unreachable()),
+        Server::Silent => revive(facts),
+    }
+}
+
+/// Returns the way for a cluster that has its API server and its objects.
+fn complete(facts: &Facts) -> Result<Way> {
+    let is_worker = |host: &&Host| !host.is_control_plane() && host.ports.kubelet == Port::Open;
+    let heartbeats: Vec<_> = facts
+        .in_use()
+        .filter(is_worker)
+        .map(|host| host.has_heartbeat)
+        .collect();
+    // Workers use the endpoint, so they show whether only this computer lacks it.
+    let is_endpoint_down = facts.endpoint_error.is_some()
+        && !heartbeats.is_empty()
+        && heartbeats.iter().all(|heartbeat| *heartbeat == Some(false));
+    if is_endpoint_down {
+        ensure!(
+            !facts.tried.restart,
+            "the workers still do not reach the endpoint; check your load balancer, or follow the \
+             runbook \"Lost virtual address\""
+        );
+        return restart(facts);
+    }
+    let lost = machines(facts.in_use().filter(|host| host.vm.is_none()));
+    Ok(if lost.is_empty() {
+        Way::Wait
+    } else {
+        Way::Replace(lost)
+    })
+}
+
+/// Returns the way for a cluster whose VMs are started, and whose API servers are silent.
+fn revive(facts: &Facts) -> Result<Way> {
+    if !facts.hosts.iter().any(Host::may_have_etcd) {
+        return restore_newest(facts);
+    }
+    if !facts.has_quorum() {
+        if let Some(host) = facts
+            .in_use()
+            .find(|host| host.may_have_etcd() && host.is(Status::Unknown))
         {
             bail!(
-                "a running VM is newer than the backup, so the control plane is not known; check the \
-             route to the API server, and then choose --repair or --snapshot"
-            )
+                "the state of {} is unknown, so it may still have the newest data; bring its host \
+                 back, or give it up with --repair or --snapshot",
+                host.name()
+            );
         }
-        Server::Silent if facts.control_plane().all(|machine| machine.vm.is_none()) => {
-            restore(facts, "latest")
+        ensure!(
+            facts.in_use().any(Host::may_have_etcd),
+            "only VMs that are retained, assumed off or being deleted remain, and they may have \
+             newer data than any snapshot. {}",
+            last_resort(facts)
+        );
+        ensure_route(facts)?;
+        let are_all_known = facts.in_use().all(|host| host.machine.is_some());
+        if are_all_known && lacks_majority(facts) {
+            return repair(facts);
         }
-        Server::Silent if facts.lacks_majority(&[Status::Running]) => repair(facts),
-        Server::Silent => bail!(
-            "most control plane VMs run, so no data seems lost. If they have just started, wait five \
-             minutes. Then follow the runbook \"Management cluster that does not answer\". The last \
-             resort is --snapshot latest"
-        ),
     }
+    if !facts.tried.restart {
+        return restart(facts);
+    }
+    restore_current(facts)
 }
 
-pub fn return_after_start(facts: &Facts) -> Return {
-    if !facts.lacks_majority(&[Status::Running, Status::Stopped]) {
-        Return::Expected
-    } else if facts
-        .control_plane()
-        .any(|machine| machine.is(Status::Stopped))
-    {
-        Return::Possible
-    } else {
-        Return::Impossible
+fn restart(facts: &Facts) -> Result<Way> {
+    let runs = |host: &&Host| host.is_control_plane() && host.is(Status::Running);
+    let hosts: Vec<_> = facts.in_use().filter(runs).collect();
+    ensure!(
+        !hosts.is_empty(),
+        "no running VM is known to be of the control plane, but one without a Machine may have \
+         the newest data; {RUNBOOK}"
+    );
+    for host in &hosts {
+        ensure!(
+            host.expiry.is_some_and(|end| end > facts.now),
+            "{} is not restarted, because its certificates are not known to be valid; {RUNBOOK}",
+            host.name()
+        );
     }
+    Ok(Way::Restart {
+        urns: urns(hosts),
+        current: newest_member(facts),
+    })
 }
 
-fn urns<'a>(vms: impl IntoIterator<Item = &'a Item>, status: Status) -> Vec<String> {
-    vms.into_iter()
-        .filter(|vm| vm.status == status)
-        .map(|vm| vm.urn.clone())
-        .collect()
+/// Returns whether half of the control plane Machines or more have no running VM.
+fn lacks_majority(facts: &Facts) -> bool {
+    let members = || {
+        facts
+            .hosts
+            .iter()
+            .filter(|host| host.machine.is_some() && host.is_control_plane())
+    };
+    let down = members().filter(|host| !host.is(Status::Running)).count();
+    down > 0 && down * 2 >= members().count()
+}
+
+/// Returns whether the started VMs can form a quorum, as far as the objects show.
+pub fn expects_quorum(facts: &Facts) -> bool {
+    let members = || facts.in_use().filter(|host| host.is_control_plane());
+    let lost = members().filter(|host| !host.is(Status::Running) && !host.is(Status::Stopped));
+    lost.count() * 2 < members().count()
 }
 
 fn repair(facts: &Facts) -> Result<Way> {
     ensure!(
-        facts.server == Server::Silent,
+        facts.server == Server::Silent && !facts.has_quorum(),
         "etcd has a quorum; leave --repair out"
     );
-    facts.backups()?;
+    backups(facts)?;
+    if let Some(host) = facts
+        .in_use()
+        .find(|host| host.machine.is_none() && host.is_control_plane())
+    {
+        bail!(
+            "{} is newer than the stored objects, so a repair would remove it; leave --repair out",
+            host.name()
+        );
+    }
     ensure!(
-        facts.lacks_majority(&[Status::Running]),
-        "most control plane VMs run; first switch off those whose data is lost"
+        lacks_majority(facts),
+        "most control plane VMs run; leave --repair out"
+    );
+    let survivors: Vec<_> = facts
+        .in_use()
+        .filter(|host| host.is_control_plane() && host.is(Status::Running))
+        .collect();
+    ensure!(
+        !survivors.is_empty(),
+        "a repair needs a running control plane VM; leave --repair out"
     );
     ensure!(
-        facts
-            .control_plane()
-            .any(|machine| machine.is(Status::Running)),
-        "a repair needs a running control plane VM; start one, or use --snapshot latest"
+        !survivors.iter().any(|host| facts.is_expired(host)),
+        "a repair needs valid certificates; leave --repair out"
     );
-    let is_lost = |machine: &Machine| {
-        machine.vm.is_none() || machine.is_control_plane && !machine.is(Status::Running)
-    };
+    let is_lost =
+        |host: &&Host| host.vm.is_none() || host.is_control_plane() && !host.is(Status::Running);
     Ok(Way::FromOutside(Rescue {
-        lost: facts.names(is_lost),
+        current: newest_member(facts),
+        lost: machines(facts.hosts.iter().filter(is_lost)),
         ..Rescue::default()
     }))
 }
 
-fn restore(facts: &Facts, name: &str) -> Result<Way> {
-    let whole: Vec<_> = facts
-        .backups()?
-        .iter()
-        .filter(|snapshot| snapshot.is_whole())
-        .collect();
+/// Returns the address of the voter with the newest data. All members are of one cluster.
+fn newest_member(facts: &Facts) -> Option<IpAddr> {
+    let voters = facts.members().filter(|(_, member)| !member.is_learner);
+    let (host, _) = voters.max_by_key(|(_, member)| (member.has_quorum, member.revision))?;
+    host.address
+}
+
+/// Returns whether no VM can have writes that the newest member lacks.
+fn has_all_data(facts: &Facts) -> bool {
+    let mut holders = facts.in_use().filter(|host| host.may_have_etcd());
+    newest_member(facts).is_some()
+        && (facts.has_quorum() || holders.all(|host| host.member().is_some()))
+}
+
+/// After a restart, a member with expired certificates would find no other member, and give no data.
+fn restore_expired(facts: &Facts) -> Result<Way> {
     ensure!(
-        !whole.is_empty(),
-        "the store has no snapshot that can be restored whole"
+        has_all_data(facts),
+        "the certificates of the control plane have expired, and etcd does not give its data. The \
+         runbook \"Expired certificates\" loses nothing, but needs a login on the machines. {}",
+        last_resort(facts)
     );
-    let found = whole
+    restore_current(facts)
+}
+
+fn restore_current(facts: &Facts) -> Result<Way> {
+    ensure!(
+        has_all_data(facts),
+        "the VMs may still have the newest data, but etcd does not give it to this computer at \
+         port 2379; {RUNBOOK}. {}",
+        last_resort(facts)
+    );
+    backups(facts)?;
+    Ok(Way::FromOutside(Rescue {
+        restores_current: true,
+        ..restore(facts)?
+    }))
+}
+
+/// No VM is left that could have data.
+fn restore_newest(facts: &Facts) -> Result<Way> {
+    let backups = backups(facts)?;
+    if let Some(problem) = &backups.unreadable {
+        bail!(
+            "the store has newer files that cannot be read: {problem}. Copy the current backup.key \
+             to private/. {}",
+            last_resort(facts)
+        );
+    }
+    if let Some(defect) = backups.snapshots.first().and_then(Snapshot::known_defect) {
+        bail!(
+            "the newest snapshot cannot be restored whole, because {}. {}",
+            defect.description(),
+            last_resort(facts)
+        );
+    }
+    restore_snapshot(facts, "latest")
+}
+
+fn restore_snapshot(facts: &Facts, name: &str) -> Result<Way> {
+    let backups = backups(facts)?;
+    let of_earlier = backups
+        .earlier
         .iter()
-        .find(|snapshot| name == "latest" || name == snapshot.name);
-    let snapshot = found.with_context(|| {
-        let names: Vec<_> = whole
-            .iter()
-            .map(|snapshot| snapshot.name.as_str())
-            .collect();
-        format!("--snapshot: use latest, or one of {}", names.join(", "))
-    })?;
-    let is_rollback = facts.server != Server::Silent;
-    let unpaused = facts.control_plane().filter(|_| !is_rollback);
+        .find(|snapshot| snapshot.name == name);
+    ensure!(
+        of_earlier.is_none() || facts.hosts.iter().all(|host| host.vm.is_none()),
+        "the snapshot {name} is of an earlier cluster with this name, which cannot return beside \
+         the present one; if you do not need that, delete it with `down`"
+    );
+    let mut whole = backups
+        .snapshots
+        .iter()
+        .filter(|snapshot| snapshot.is_whole());
+    let found = of_earlier.or(whole.find(|snapshot| name == "latest" || name == snapshot.name));
+    let snapshot = found.context("the store has no such snapshot that can be restored whole")?;
     Ok(Way::FromOutside(Rescue {
         snapshot: Some(NamedTime {
             name: snapshot.name.clone(),
             time: snapshot.time.0,
         }),
-        is_rollback,
-        lost: facts.names(|machine| machine.vm.is_none()),
-        stop: urns(unpaused.flat_map(|machine| &machine.vm), Status::Running),
-        delete: urns(&facts.other_vms, Status::Running),
-        ..Rescue::default()
+        ..restore(facts)?
     }))
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+/// Returns what all restores have in common, if this computer could complete one.
+fn restore(facts: &Facts) -> Result<Rescue> {
+    ensure!(facts.server != Server::Unreachable, unreachable());
+    ensure_route(facts)?;
+    let is_answering = facts.server != Server::Silent;
+    ensure!(
+        !is_answering || facts.endpoint_error.is_none(),
+        "a restore needs a route from this computer to the endpoint of the cluster"
+    );
+    let is_filtered =
+        |host: &Host| host.is_control_plane() && host.answers() && host.ports.etcd == Port::Silent;
+    let current = newest_member(facts);
+    ensure!(
+        current.is_some() || !is_answering && !facts.in_use().any(is_filtered),
+        "a restore needs etcd at the addresses of the control plane machines; open their ports 2379, \
+         2380 and 10250 to this computer"
+    );
+    // Only a cluster that accepts writes, and whose webhooks run, can be paused.
+    let has_alarm = facts.members().any(|(_, member)| !member.alarms.is_empty());
+    let is_rollback = facts.server == Server::Working && !has_alarm;
+    let running = || facts.hosts.iter().filter(|host| host.is(Status::Running));
+    let is_unknown = |host: &&Host| host.machine.is_none() && !host.is_set_aside;
+    // A stop would end the last connections of members with expired certificates.
+    let may_stop = !is_rollback && !running().any(|host| facts.is_expired(host));
+    let is_stopped = |host: &&Host| may_stop && (host.is_control_plane() || is_unknown(host));
+    Ok(Rescue {
+        is_rollback,
+        current: current.filter(|_| !is_rollback),
+        lost: machines(facts.hosts.iter().filter(|host| host.vm.is_none())),
+        stop: urns(running().filter(is_stopped)),
+        delete: urns(running().filter(is_unknown)),
+        ..Rescue::default()
+    })
+}
 
-    use super::{
-        Request::LeastHarm,
-        Server::{Silent, WithoutCluster, Working},
-        *,
-    };
+/// Fails if VMs run and none answers, which says more about the network than about them.
+fn ensure_route(facts: &Facts) -> Result<()> {
+    let is_reached = |host: &Host| host.answers() || host.ports.kubelet == Port::Closed;
+    ensure!(
+        !facts.in_use().any(|host| host.is(Status::Running)) || facts.hosts.iter().any(is_reached),
+        "VMs run, but no machine answers, so the cluster may be intact; check the route and the \
+         firewall from this computer to the machines"
+    );
+    Ok(())
+}
 
-    /// A letter stands for a VM that runs, is stopped, is unknown, or is deleted. Three of the
-    /// control plane precede two workers, and those without a Machine. Positions are their names.
-    fn facts(server: Server, letters: &str) -> Facts {
-        let mut all = letters.char_indices().map(|(index, letter)| {
-            let status = [Status::Running, Status::Stopped, Status::Unknown];
-            let name = index.to_string();
-            let vm = "rsu".find(letter).map(|found| Item {
-                name: name.clone(),
-                urn: name.clone(),
-                status: status[found],
-                mark: None,
-            });
-            Machine {
-                name,
-                is_control_plane: index < 3,
-                is_deleted: false,
-                vm,
-            }
-        });
-        let snapshots = [("new", "Unreadable"), ("old", "Readable")].map(|(name, secrets)| {
-            json!({
-                "name": name, "time": "2027-01-31T03:00:00Z", "revision": 1, "size": 1,
-                "version": "v1.36.8", "secrets": secrets,
-            })
-        });
-        Facts {
-            server,
-            machines: all.by_ref().take(5).collect(),
-            other_vms: all.filter_map(|machine| machine.vm).collect(),
-            snapshots: Ok(serde_json::from_value(json!(snapshots)).unwrap()),
-        }
+fn unreachable() -> anyhow::Error {
+    anyhow!(
+        "an API server writes to etcd, so the cluster works; correct the errors above, such as the \
+         route, a proxy or a firewall for port 6443"
+    )
+}
+
+/// Names the snapshot that remains if the data is given up.
+fn last_resort(facts: &Facts) -> String {
+    let mut snapshots = facts.backups.iter().flat_map(|backups| &backups.snapshots);
+    match snapshots.find(|snapshot| snapshot.is_whole()) {
+        Some(Snapshot { name, time, .. }) => format!(
+            "The last resort is --snapshot {name}, which loses all writes after {}",
+            time.0
+        ),
+        None => "There is no snapshot to fall back on".to_owned(),
     }
+}
 
-    fn chosen(facts: &Facts, request: Request<'_>) -> String {
-        match way(facts, request) {
-            Ok(Way::Wait) => "wait".to_owned(),
-            Ok(Way::Start(vms)) => format!("start {}", vms.concat()),
-            Ok(Way::Replace(machines)) => format!("replace {}", machines.concat()),
-            Ok(Way::FromOutside(rescue)) => {
-                let source = rescue
-                    .snapshot
-                    .map_or("repair".to_owned(), |snapshot| snapshot.name);
-                let [lost, stop, delete] =
-                    [rescue.lost, rescue.stop, rescue.delete].map(|names| names.concat());
-                format!("{source} lost={lost} stop={stop} delete={delete}")
-            }
-            Err(_) => "refuse".to_owned(),
-        }
-    }
+fn backups(facts: &Facts) -> Result<&Backups> {
+    let backups = facts.backups.as_ref();
+    backups.map_err(|problem| anyhow!("a repair or a restore needs the backups: {problem}"))
+}
 
-    #[test]
-    fn gives_a_started_control_plane_time_although_it_seems_to_lack_its_majority() {
-        for (vms, expected) in [
-            ("ssdss", Return::Expected),
-            ("sddss", Return::Possible),
-            ("rddss", Return::Impossible),
-            ("dddss", Return::Impossible),
-        ] {
-            assert_eq!(return_after_start(&facts(Silent, vms)), expected, "{vms}");
-        }
-    }
+fn urns<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> Vec<String> {
+    let vms = hosts.into_iter().flat_map(|host| &host.vm);
+    vms.map(|vm| vm.urn.clone()).collect()
+}
 
-    #[test]
-    fn proposes_the_least_harm_and_never_takes_unknown_for_gone() {
-        for (server, vms, expected) in [
-            (Working, "rrrrrs", "wait"),
-            (Working, "rrrdd", "replace 34"),
-            (Silent, "ssssss", "start 01234"),
-            (Silent, "sddrr", "start 0"),
-            (Silent, "rddrd", "repair lost=124 stop= delete="),
-            (Silent, "ddddd", "old lost=01234 stop= delete="),
-            (WithoutCluster, "rrrrr", "old lost= stop= delete="),
-            (Silent, "rrdrr", "refuse"),
-            (Silent, "rudrr", "refuse"),
-            (Silent, "dddrrr", "refuse"),
-        ] {
-            assert_eq!(chosen(&facts(server, vms), LeastHarm), expected, "{vms}");
-        }
-    }
-
-    #[test]
-    fn flags_choose_another_way_if_it_is_possible() {
-        let old = Request::Snapshot("old");
-        for (server, vms, request, expected) in [
-            (
-                Silent,
-                "rusrs",
-                Request::Repair,
-                "repair lost=12 stop= delete=",
-            ),
-            (Silent, "rrsrr", Request::Repair, "refuse"),
-            (Working, "rrrrr", old, "old lost= stop= delete="),
-            (Silent, "rrsrrrs", old, "old lost= stop=01 delete=5"),
-            (Working, "rrrrr", Request::Snapshot("new"), "refuse"),
-        ] {
-            assert_eq!(chosen(&facts(server, vms), request), expected, "{vms}");
-        }
-    }
-
-    #[test]
-    fn without_backups_it_only_starts_vms() {
-        for (vms, expected) in [("dddddsr", "start 5"), ("dddddr", "refuse")] {
-            let facts = Facts {
-                machines: Vec::new(),
-                snapshots: Err(String::new()),
-                ..facts(Silent, vms)
-            };
-            assert_eq!(chosen(&facts, LeastHarm), expected);
-        }
-    }
+fn machines<'a>(hosts: impl Iterator<Item = &'a Host>) -> Vec<String> {
+    let machines = hosts.flat_map(|host| &host.machine);
+    machines.map(|machine| machine.name.clone()).collect()
 }

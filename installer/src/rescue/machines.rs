@@ -11,15 +11,19 @@ use kube::{
 use kubectl_basalt::{access::read, object::text};
 use serde_json::json;
 
-use crate::{kubernetes::Kubernetes, waiting};
+use crate::{kubernetes::Kubernetes, probe, store::Store, waiting};
 
 /// Their Nodes go first, so that the pods of providers start elsewhere at once.
-pub async fn delete(management: &Kubernetes<'_>, names: &[String]) -> Result<()> {
+pub async fn delete(
+    management: &Kubernetes<'_>,
+    store: &Store<'_>,
+    names: &[String],
+) -> Result<()> {
     let installation = management.installation;
     let api = management.api(&read::MACHINE);
     let annotations = json!({EXCLUDE_DRAINING: "", EXCLUDE_VOLUME_WAIT: ""});
     waiting::retry(&installation.screen, async || {
-        let own = Kubernetes::own(installation).await?;
+        let own = probe::connect(store).await?;
         let nodes = Api::<Node>::all(own.client.clone());
         let mut machines = api.list(&ListParams::default()).await?.items;
         machines.retain(|machine| names.contains(&machine.name_any()));

@@ -1,43 +1,46 @@
 //! `basalt-install rescue`.
 
 mod act;
+mod checks;
 mod clusters;
+mod data;
 mod decide;
+mod facts;
 mod files;
+mod hosts;
 mod machines;
 mod observe;
+mod power;
 mod restore;
 mod text;
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use kubectl_basalt::access::terminal;
-use tokio::time::timeout;
+use serde_json::Value;
 
 use self::{
     act::Steps,
-    decide::{Facts, Request, Return, Way},
+    data::Data,
+    decide::{Request, Way},
+    facts::{Facts, Tried},
+    observe::Observation,
+    power::Power,
 };
 use crate::{
     adapter::Adapter,
     arguments,
-    checks::Checks,
-    configuration, folder, import,
+    configuration::{self, shell_word},
+    folder,
     installation::Installation,
-    kubeconfig,
     logins::{Login, Logins},
-    production, providers, report,
+    probe, production, report,
     session::Session,
     share,
     state::{Phase, Rescue, Step},
     store::Store,
-    vms::{self, Action, Listing},
+    vms::Listing,
     waiting,
 };
-
-/// Time from the start of its VMs in which an intact cluster answers.
-const BOOT_TIME: Duration = Duration::from_secs(300);
 
 /// One run of the command.
 struct Run<'a> {
@@ -61,7 +64,13 @@ pub async fn run(installation: &Installation, options: &arguments::Rescue) -> Re
         "`up` or `down` has not ended; run it again, or give the cluster up with `down --lost`"
     );
     let login = Login::at_site(&installation.settings.site)?;
-    let store = Store::ask(installation)?;
+    let begun = session.state.rescue.as_ref();
+    let begun = begun.and_then(|rescue| Some(rescue.snapshot.as_ref()?.name.clone()));
+    let named = options.snapshot.clone().filter(|name| name != "latest");
+    let store = Store {
+        snapshot: named.or(begun),
+        ..Store::ask(installation)?
+    };
     session.hide(store.login.iter().chain([&login]));
     let adapter = Adapter::new(installation, &login);
     let run = Run {
@@ -85,7 +94,16 @@ pub async fn run(installation: &Installation, options: &arguments::Rescue) -> Re
     folder::remove(&folder.path.join(report::FILE))?;
     screen.print(&format!("\n{} manages itself.", cluster.name));
 
-    let own = kubeconfig::connect_patiently(&run.store).await?;
+    let own = probe::connect_patiently(&run.store).await?;
+    if own.kubeconfig == folder.direct_kubeconfig() {
+        screen.print(&format!(
+            "warning: its endpoint does not answer this computer, so check the route to it. Until \
+             then, use one machine:\n    export KUBECONFIG={}",
+            shell_word(&own.kubeconfig)
+        ));
+    } else {
+        folder::remove(&folder.direct_kubeconfig())?;
+    }
     let listing = Listing::read(&run.adapter).await?;
     let unmanaged =
         waiting::retry(screen, async || clusters::unmanaged(&own, &listing).await).await?;
@@ -106,43 +124,76 @@ impl Run<'_> {
             && self.continues(&begun)
         {
             screen.print("Continuing the rescue that you have confirmed.");
-            self.use_temporary_cluster(session, begun).await?;
+            let objects = self.store.objects().await;
+            self.use_temporary_cluster(session, begun, &objects).await?;
             return Ok(true);
         }
-        let mut has_started_vms = false;
-        let mut has_returned = false;
+        let mut tried = Tried::default();
+        let mut confirmed = None;
         loop {
-            let facts = self.examine(session, has_returned).await?;
-            let way = decide::way(&facts, self.request())?;
-            if way != Way::Wait && !self.confirms(&facts, &way).await? {
-                return Ok(false);
+            let Observation { facts, objects } = self.examine(session, tried).await?;
+            let way = decide::way(&facts, self.request());
+            let earlier = confirmed.take();
+            let is_confirmed =
+                matches!((&earlier, &way), (Some(earlier), Ok(way)) if is_same(earlier, way));
+            if !is_confirmed {
+                screen.print(&format!("\n{}", text::findings(&facts)));
             }
+            let way = way?;
+            if way != Way::Wait && !is_confirmed {
+                if !self.confirms(&facts, &way).await? {
+                    return Ok(false);
+                }
+                // The confirmation can come hours later, and one list of the site can be wrong.
+                if matches!(way, Way::Replace(_) | Way::FromOutside(_)) {
+                    confirmed = Some(way);
+                    continue;
+                }
+            }
+            let data = Data {
+                store: &self.store,
+                objects: &objects,
+            };
+            let power = Power {
+                adapter: &self.adapter,
+                store: &self.store,
+                facts: &facts,
+            };
             match way {
-                Way::Wait => {}
                 Way::Start(urns) => {
-                    ensure!(
-                        !has_started_vms,
-                        "a VM has stopped again; read its console at the site"
-                    );
-                    has_started_vms = true;
-                    has_returned = screen
-                        .stage("Starting the VMs", self.start(&facts, &urns))
+                    tried.start = true;
+                    screen.stage("Starting the VMs", power.start(&urns)).await?;
+                    continue;
+                }
+                Way::Restart { urns, current } => {
+                    tried.restart = true;
+                    data.try_to_save(current).await;
+                    screen
+                        .stage("Restarting the VMs", power.restart(&urns))
                         .await?;
                     continue;
                 }
-                Way::Replace(lost) => {
-                    let own = kubeconfig::connect_patiently(&self.store).await?;
+                Way::Compact(members) => {
+                    tried.compaction = true;
                     screen
-                        .stage("Deleting the Machines", machines::delete(&own, &lost))
+                        .stage("Compacting etcd", data.compact(&members))
                         .await?;
+                    power.wait_for_cluster().await;
+                    continue;
                 }
                 Way::FromOutside(plan) => {
-                    self.use_temporary_cluster(session, plan).await?;
+                    self.use_temporary_cluster(session, plan, &objects).await?;
                     return Ok(true);
                 }
+                Way::Replace(lost) => {
+                    let own = probe::connect_patiently(&self.store).await?;
+                    let deleted = machines::delete(&own, &self.store, &lost);
+                    screen.stage("Deleting the Machines", deleted).await?;
+                }
+                Way::Wait => {}
             }
             session.adopt()?;
-            production::wait(&kubeconfig::connect_patiently(&self.store).await?).await?;
+            production::wait(&probe::connect_patiently(&self.store).await?).await?;
             return Ok(true);
         }
     }
@@ -158,37 +209,29 @@ impl Run<'_> {
     /// Other flags give up a rescue that cannot end, after another confirmation.
     fn continues(&self, begun: &Rescue) -> bool {
         match (self.request(), &begun.snapshot) {
-            (Request::LeastHarm, _) | (Request::Repair, None) => true,
+            (Request::LeastHarm, _) => true,
+            _ if begun.restores_current => false,
+            (Request::Repair, None) => true,
             (Request::Snapshot(name), Some(snapshot)) => name == "latest" || name == snapshot.name,
             _ => false,
         }
     }
 
-    /// A cluster that `has_returned` is not taken for silent because of one broken connection.
-    async fn examine(&self, session: &mut Session<'_>, has_returned: bool) -> Result<Facts> {
+    async fn examine(&self, session: &mut Session<'_>, tried: Tried) -> Result<Observation> {
         let screen = &self.installation.screen;
         let examined = async {
-            let own = if has_returned {
-                kubeconfig::connect_patiently(&self.store).await
-            } else {
-                kubeconfig::connect(&self.store).await
-            };
-            let own = own
-                .inspect_err(|error| screen.log(&format!("{error:#}")))
-                .ok();
+            let access = observe::access(&self.store).await;
             // In this step, nothing is lost yet, and the cluster may have changed since the
             // confirmation. The record remains until the cluster answers.
             let step = session.state.rescue.as_ref().map(|rescue| rescue.step);
-            if let (Some(own), Some(Step::Pausing)) = (&own, step) {
-                act::take_back(session, own).await?;
+            if let (Some(own), Some(Step::Pausing)) = (&access.own, step) {
+                act::undo_pause(session, own).await?;
             }
             let state = &mut session.state;
-            let facts = observe::facts(state, own.as_ref(), &self.adapter, &self.store).await?;
-            screen.detail(&text::findings(&facts));
-            Ok(facts)
+            observe::all(state, &access, &self.adapter, &self.store, tried).await
         };
         screen
-            .stage("Examining the site, the cluster and the backups", examined)
+            .stage("Examining the site, the machines and the backups", examined)
             .await
     }
 
@@ -199,48 +242,42 @@ impl Run<'_> {
         Ok(self.options.yes || terminal::confirms(&self.installation.cluster.name).await?)
     }
 
-    /// Returns whether the cluster has answered.
-    async fn start(&self, facts: &Facts, urns: &[String]) -> Result<bool> {
-        vms::change(&self.adapter, Action::Start, urns).await?;
-        let settled = waiting::retry(&self.installation.screen, async || {
-            let own = kubeconfig::connect(&self.store).await?;
-            providers::ensure_running(&own).await
-        });
-        match decide::return_after_start(facts) {
-            Return::Expected => settled.await.map(|()| true),
-            Return::Possible => Ok(matches!(timeout(BOOT_TIME, settled).await, Ok(Ok(())))),
-            Return::Impossible => Ok(false),
-        }
-    }
-
-    async fn use_temporary_cluster(&self, session: &mut Session<'_>, plan: Rescue) -> Result<()> {
-        let installation = self.installation;
-        let settings = &installation.settings;
-        let _lock = share::lock_rescue(&settings.share, &installation.cluster.key())?;
-        let is_restore = plan.snapshot.is_some();
+    async fn use_temporary_cluster(
+        &self,
+        session: &mut Session<'_>,
+        plan: Rescue,
+        objects: &[Value],
+    ) -> Result<()> {
+        let Installation {
+            settings,
+            cluster,
+            screen,
+            ..
+        } = self.installation;
+        let _lock = share::lock_rescue(&settings.share, &cluster.key())?;
+        let is_restore = plan.is_restore();
         let mut logins = Logins {
             site: self.login.clone(),
             push: None,
             pull: None,
         };
-        if is_restore {
-            logins = Logins::ask_after(logins.site, settings)?
-                .with_pull_user(settings.registry.pull_user.as_deref())?;
-            session.hide(logins.all());
-            // New machines get the images of this bundle.
-            let checked = async {
-                let mut checks = Checks::of_import(session, &logins).await?;
-                checks.add_settings(&logins, &self.store).await;
-                if plan.is_rollback && settings.s3.is_none() {
-                    share::check(&settings.share.backups(), &[])?;
-                }
-                checks.finish()
+        if is_restore && plan.step == Step::Pausing {
+            let data = Data {
+                store: &self.store,
+                objects,
             };
-            installation.screen.stage("Checking", checked).await?;
-            import::publish_release(installation, &logins).await?;
+            let checked = checks::before_restore(&self.adapter, &data, &plan);
+            screen.stage("Checking", checked).await?;
+            checks::provide_images(session, &mut logins, objects).await?;
+        } else if is_restore
+            && let Err(error) = checks::provide_images(session, &mut logins, objects).await
+        {
+            // The registry can run in the cluster that is being restored.
+            screen.print(&format!("warning: {error:#}"));
+            logins.pull = None;
         }
-        let steps = Steps {
-            installation,
+        let mut steps = Steps {
+            installation: self.installation,
             adapter: &self.adapter,
             store: &self.store,
             logins: &logins,
@@ -251,7 +288,23 @@ impl Run<'_> {
             // The snapshot has brought earlier settings back.
             production::finish(session, &logins, &self.store).await
         } else {
-            production::wait(&kubeconfig::connect_patiently(&self.store).await?).await
+            production::wait(&probe::connect_patiently(&self.store).await?).await
         }
+    }
+}
+
+/// Which member has the highest revision changes from moment to moment.
+fn is_same(confirmed: &Way, way: &Way) -> bool {
+    match (confirmed, way) {
+        (Way::FromOutside(confirmed), Way::FromOutside(plan)) => {
+            let current = confirmed.current.and(plan.current);
+            confirmed.current.is_some() == plan.current.is_some()
+                && *plan
+                    == Rescue {
+                        current,
+                        ..confirmed.clone()
+                    }
+        }
+        _ => confirmed == way,
     }
 }

@@ -1,72 +1,162 @@
-//! Reads the site, the cluster and the store. It changes none of them.
+//! Reads the site, the cluster, its machines and the store. It changes none of them.
+
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use anyhow::{Result, ensure};
-use backup::{Objects, text};
-use cluster_api::labels::CONTROL_PLANE;
+use backup::Objects;
+use etcd::ConnectOptions;
+use futures::{StreamExt, stream};
+use jiff::Timestamp;
+use k8s_openapi::api::{coordination::v1::Lease, core::v1::Node};
+use kube::{Api, ResourceExt, api::ListParams};
 use serde_json::Value;
 
 use super::{
     clusters,
-    decide::{Facts, Machine, Server},
+    facts::{Backups, Facts, Host, Server, Tried},
+    hosts,
 };
 use crate::{
     adapter::Adapter,
+    kubeconfig,
     kubernetes::Kubernetes,
-    state::State,
+    ownership::Evidence,
+    probe::{self, Kubeconfigs, Ports},
+    providers,
+    state::{Phase, State},
     store::Store,
-    vms::{Item, Listing},
+    vms::{Listing, Status},
     waiting,
 };
 
-/// Also sets the ID of the management cluster in the state, without saving it. `own` is the cluster,
-/// if it answers.
-pub async fn facts(
+const CONCURRENT_PROBES: usize = 64;
+/// Time limit for a call to etcd. One that needs a quorum fails after seven seconds.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// A kubelet renews its Lease every ten seconds.
+const NODE_RENEWAL: Duration = Duration::from_secs(22);
+/// The controller manager renews its Lease every two seconds.
+const LEADER_RENEWAL: Duration = Duration::from_secs(6);
+
+/// The API server of the cluster, if one answers.
+pub struct Access<'a> {
+    pub own: Option<Kubernetes<'a>>,
+    endpoint_error: Option<String>,
+}
+
+/// The facts, and the objects that they are about.
+pub struct Observation {
+    pub facts: Facts,
+    pub objects: Vec<Value>,
+}
+
+pub async fn access<'a>(store: &Store<'a>) -> Access<'a> {
+    let installation = store.installation;
+    let error = match kubeconfig::probe(store).await {
+        Ok(own) => {
+            return Access {
+                own: Some(own),
+                endpoint_error: None,
+            };
+        }
+        Err(error) => error,
+    };
+    installation.screen.log(&format!("{error:#}"));
+    Access {
+        own: Kubeconfigs::read(store).await.connect().await.ok(),
+        endpoint_error: Some(error.root_cause().to_string()),
+    }
+}
+
+/// Also sets the ID of the management cluster in the state, without saving it.
+pub async fn all(
     state: &mut State,
-    own: Option<&Kubernetes<'_>>,
+    access: &Access<'_>,
     adapter: &Adapter<'_>,
     store: &Store<'_>,
-) -> Result<Facts> {
+    tried: Tried,
+) -> Result<Observation> {
     let installation = adapter.installation;
-    let key = installation.cluster.key();
+    let file = &installation.cluster;
+    let key = file.key();
     let listing = Listing::read(adapter).await?;
     let mut objects = Vec::new();
-    let stored = async {
-        let latest = store.own().await?;
-        objects.clone_from(&latest.contents.objects);
-        anyhow::Ok(latest.snapshots().await?)
-    };
-    let snapshots = stored.await.map_err(|error| format!("{error:#}"));
+    let backups = read_backups(store, &mut objects).await;
     let mut server = Server::Silent;
-    if let Some(own) = own {
+    if let Some(own) = &access.own {
         // After a cold start, API servers and the virtual address break connections for a while.
         let (id, current) = waiting::retry(&installation.screen, async || read(own).await).await?;
         state.management_id = Some(id);
-        server = Server::WithoutCluster;
-        if let Some(current) = current {
-            objects = current;
-            server = Server::Working;
-        }
+        server = match &current {
+            None => Server::WithoutCluster,
+            Some(_) if providers::ensure_running(own).await.is_err() => Server::WithoutProviders,
+            Some(_) => Server::Working,
+        };
+        objects = current.unwrap_or(objects);
     }
     if state.management_id.is_none() {
-        state.management_id = listing.manager_of(&key)?;
+        let evidence = Evidence {
+            file,
+            stored: &objects,
+            has_created: state.phase != Phase::Preparing,
+        };
+        let mut marks = listing.vms.iter().flat_map(|vm| &vm.mark);
+        state.management_id = match evidence.manager(&listing) {
+            // No backup has the volumes of pods, and this command changes no volume.
+            Err(_) if marks.all(|mark| mark.cluster != key) => None,
+            found => found?,
+        };
     }
     let manager = state.management_id.as_deref().unwrap_or_default();
-    let mut vms = listing.vms;
-    let machines = take_machines(Objects(&objects), &mut vms);
-    let mut marks = machines
+    let mut facts = Facts {
+        now: Timestamp::now(),
+        server,
+        endpoint_error: access.endpoint_error.clone(),
+        hosts: hosts::of(Objects(&objects), listing, file, manager),
+        backups: backups.map_err(|error| format!("{error:#}")),
+        tried,
+    };
+    let mut marks = facts
+        .hosts
         .iter()
-        .filter_map(|machine| machine.vm.as_ref()?.mark.as_ref());
+        .filter_map(|host| host.vm.as_ref()?.mark.as_ref());
     ensure!(
-        server == Server::Working || marks.all(|mark| mark.management_cluster == manager),
+        facts.has_current_objects() || marks.all(|mark| mark.management_cluster == manager),
         "another management cluster has marked the VMs of {key}; continue the rescue that has \
          begun in another folder, or use `kubectl basalt restore` where you have moved the cluster"
     );
-    vms.retain(|vm| vm.is_of(&key, manager));
-    Ok(Facts {
-        server,
-        machines,
-        other_vms: vms,
+    ask_hosts(&mut facts, Objects(&objects), store).await;
+    let has_doubt = facts.endpoint_error.is_some() || facts.in_use().any(|host| host.vm.is_none());
+    if let Some(own) = access
+        .own
+        .as_ref()
+        .filter(|_| facts.has_current_objects() && has_doubt)
+    {
+        let heartbeats =
+            waiting::retry(&installation.screen, async || heartbeats(own).await).await?;
+        for host in &mut facts.hosts {
+            let machine = host.machine.as_ref();
+            host.has_heartbeat =
+                machine.and_then(|machine| heartbeats.get(&machine.provider_id).copied());
+        }
+    }
+    Ok(Observation { facts, objects })
+}
+
+/// Keeps the objects even if the snapshots cannot be listed.
+async fn read_backups(store: &Store<'_>, objects: &mut Vec<Value>) -> Result<Backups> {
+    let latest = store.own().await?;
+    objects.clone_from(&latest.contents.objects);
+    let mut earlier = Vec::new();
+    for cluster in store.earlier().await? {
+        earlier.extend(cluster.snapshots().await?);
+    }
+    let mut snapshots = latest.snapshots().await?;
+    snapshots.retain(|snapshot| !earlier.contains(snapshot));
+    Ok(Backups {
         snapshots,
+        objects_time: latest.contents.time,
+        unreadable: latest.unreadable.map(|problem| problem.message),
+        earlier,
     })
 }
 
@@ -82,30 +172,98 @@ async fn read(own: &Kubernetes<'_>) -> Result<(String, Option<Vec<Value>>)> {
     }
 }
 
-/// Moves each VM to its Machine. The URN also finds a VM whose mark was overwritten.
-pub fn take_machines(objects: Objects<'_>, vms: &mut Vec<Item>) -> Vec<Machine> {
-    let with_vm = |machine: &Value| {
-        let name = text(machine, "/spec/infrastructureRef/name");
-        let infrastructure = objects
-            .of_kind("DCSMachine")
-            .find(|found| found["metadata"]["name"] == name)?;
-        let urn = text(infrastructure, "/spec/vmUrn");
-        let resource = clusters::key(infrastructure);
-        let is_own = |vm: &Item| {
-            vm.urn == urn
-                || vm
-                    .mark
-                    .as_ref()
-                    .is_some_and(|mark| mark.resource == resource)
+/// Asks each host, and each other address in the pools. What answers there counts only if it has a
+/// certificate of this cluster.
+async fn ask_hosts(facts: &mut Facts, objects: Objects<'_>, store: &Store<'_>) {
+    let options = probe::etcd_options(objects, CALL_TIMEOUT).map_err(|error| error.to_string());
+    let kubeconfigs = Kubeconfigs::read(store).await;
+    let mut hosts = std::mem::take(&mut facts.hosts);
+    for address in store.installation.cluster.machine_addresses() {
+        let address = Some(IpAddr::from(address));
+        if hosts.iter().all(|host| host.address != address) {
+            hosts.push(Host {
+                address,
+                ..Host::new(None, None)
+            });
+        }
+    }
+    let ask = async |mut host: Host| {
+        let Some(address) = host.address else {
+            return host;
         };
-        let vm = vms.iter().position(is_own).map(|index| vms.remove(index));
-        let metadata = &machine["metadata"];
-        (vm.is_some() || !urn.is_empty()).then(|| Machine {
-            name: text(metadata, "/name").to_owned(),
-            is_control_plane: metadata["labels"][CONTROL_PLANE].is_string(),
-            is_deleted: metadata["deletionTimestamp"].is_string(),
-            vm,
-        })
+        host.ports = Ports::of(address).await;
+        host.expiry = host.ports.expiry.or(host.expiry);
+        if host.is_control_plane() && host.is(Status::Running) {
+            let of_etcd = async {
+                let status = probe::etcd_status(address, options.as_ref()?).await;
+                status.map_err(|error| error.to_string())
+            };
+            let (api_server, etcd) = tokio::join!(kubeconfigs.at(address), of_etcd);
+            host.api_server = Some(
+                api_server
+                    .map(drop)
+                    .map_err(|error| error.root_cause().to_string()),
+            );
+            host.etcd = Some(etcd);
+        }
+        host
     };
-    objects.of_kind("Machine").filter_map(with_vm).collect()
+    facts.hosts = stream::iter(hosts)
+        .map(ask)
+        .buffered(CONCURRENT_PROBES)
+        .collect()
+        .await;
+    facts.hosts.retain(|host| {
+        let is_verified = host.member().is_some() || host.api_server == Some(Ok(()));
+        host.vm.is_some() || host.machine.is_some() || is_verified
+    });
+    facts.hosts.sort_by_key(|host| host.address);
+    let with_quorum = facts.members().find(|(_, member)| member.has_quorum);
+    // Established connections outlast their certificates.
+    let is_expired = facts.in_use().any(|host| facts.is_expired(host));
+    if let (Server::Silent, false, Ok(options)) = (facts.server, is_expired, &options)
+        && let Some(address) = with_quorum.and_then(|(host, _)| host.address)
+        && is_written(address, options, &objects.etcd_prefix()).await == Some(true)
+    {
+        facts.server = Server::Unreachable;
+    }
+}
+
+/// Returns whether an API server writes to a member.
+async fn is_written(address: IpAddr, options: &ConnectOptions, prefix: &str) -> Option<bool> {
+    let lease = format!("{prefix}/leases/kube-system/kube-controller-manager");
+    let mut member = probe::etcd(address, options).await.ok()?;
+    let before = member.get(&lease).await.ok()?;
+    tokio::time::sleep(LEADER_RENEWAL).await;
+    Some(member.get(&lease).await.ok()? != before)
+}
+
+/// Returns by provider ID whether each Node's kubelet renews its Lease. The condition `Ready` lags
+/// by most of a minute, and stays as it is while the controller manager is down.
+async fn heartbeats(own: &Kubernetes<'_>) -> Result<BTreeMap<String, bool>> {
+    let api = Api::<Lease>::namespaced(own.client.clone(), "kube-node-lease");
+    let renewals = async || {
+        let leases = api.list(&ListParams::default()).await?.into_iter();
+        let renewal = |lease: Lease| {
+            (
+                lease.name_any(),
+                lease.spec.and_then(|spec| spec.renew_time),
+            )
+        };
+        anyhow::Ok(leases.map(renewal).collect::<BTreeMap<_, _>>())
+    };
+    let before = renewals().await?;
+    tokio::time::sleep(NODE_RENEWAL).await;
+    let after = renewals().await?;
+    let nodes = Api::<Node>::all(own.client.clone())
+        .list(&ListParams::default())
+        .await?;
+    let heartbeat = |node: Node| {
+        let name = node.name_any();
+        Some((
+            node.spec?.provider_id?,
+            before.get(&name) != after.get(&name),
+        ))
+    };
+    Ok(nodes.into_iter().filter_map(heartbeat).collect())
 }

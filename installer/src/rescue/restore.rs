@@ -108,7 +108,7 @@ pub async fn run(
 
 /// Describes what the provider's plan loses beyond what the user has confirmed.
 fn unconfirmed_harm(plan: &Plan, rescue: &Rescue) -> Option<String> {
-    if rescue.snapshot.is_some() {
+    if rescue.is_restore() {
         return (rescue.is_rollback && !plan.safety_snapshot)
             .then(|| "etcd does not answer this computer, so its data cannot be saved".to_owned());
     }
@@ -118,7 +118,7 @@ fn unconfirmed_harm(plan: &Plan, rescue: &Rescue) -> Option<String> {
         .find(|name| !rescue.lost.contains(name))?;
     Some(format!(
         "etcd on Machine {name} does not answer; open its ports 2379, 2380 and 10250 to this \
-         computer, or switch its VM off and use --repair"
+         computer, or restart its VM. Only if its data is lost, switch the VM off and use --repair"
     ))
 }
 

@@ -130,6 +130,26 @@ impl Pusher {
             .with_context(|| format!("cannot push {image}"))
     }
 
+    /// Returns whether nodes could pull such an image under both of its names.
+    pub async fn has(&self, directory: &Path, image: &str) -> Result<bool> {
+        let digest = digest(&fs::read(directory.join("manifest.json"))?);
+        for name in [&images::lasting_name(image, &digest)?, image] {
+            let name = name.parse()?;
+            let found = timeout(
+                CHECK_TIMEOUT,
+                self.client.fetch_manifest_digest(&name, &self.auth),
+            );
+            if found
+                .await
+                .context("the registry does not answer")?
+                .is_err()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     async fn push_tags(&self, directory: &Path, image: &str) -> Result<Pushed> {
         let manifest = fs::read(directory.join("manifest.json"))?;
         let digest = digest(&manifest);

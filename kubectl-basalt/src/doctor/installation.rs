@@ -106,7 +106,7 @@ pub(super) fn leases(objects: &Objects, now: Timestamp) -> Found {
         if age > LEASE_LIMIT && number(deployment, "/spec/replicas") != Some(0) {
             let message = format!(
                 "Deployment {} has not renewed its Lease {} for {} s, so it reconciles nothing; \
-                 read its log",
+                 read its log, and if that has \"space exceeded\", follow the runbook \"Full etcd\"",
                 name(deployment),
                 lease.name_any(),
                 age.as_secs()

@@ -197,6 +197,7 @@ async fn fail_before(engine: &Engine, fault: Option<&Fault>) -> Option<Response>
             engine.with(|site, _| site.sessions.clear());
             None
         }
+        Fault::EmptyList => Some(Json(json!({"total": 0})).into_response()),
         Fault::Ignore => Some(Json(json!({})).into_response()),
         Fault::DropAfter
         | Fault::Garbage

@@ -192,6 +192,7 @@ impl Maintenance for Service {
             version: self.cluster.version().to_owned(),
             leader: leader.map_or(0, |leader| leader.0),
             errors: no_leader.into_iter().chain(alarms).collect(),
+            ..Default::default()
         }))
     }
 

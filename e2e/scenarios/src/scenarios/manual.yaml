@@ -60,5 +60,5 @@
   skip: >-
     The commands are for clusters with a failure, and most of them run on their machines. The scenarios in recovery/ run
     those for a lost quorum, control plane and management cluster. Those in outages/ run the commands for a
-    shutdown, a power cut and the maintenance of a host, those in guards/ for a dead host, and virtual_address.rs for a
-    lost address.
+    shutdown, a power cut and the maintenance of a host, those in guards/ for a dead host, virtual_address.rs for a
+    lost address, and installer/lossless.rs for a full etcd.

@@ -698,6 +698,17 @@ pub const SCENARIOS: &[Scenario] = &[
         },
     },
     Scenario {
+        name: "installer: the first proposal of a rescue keeps every acknowledged record",
+        clusters: &[],
+        variants: &[installer::VARIANT],
+        function: |context| {
+            Box::pin(installer::lossless::run(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
         name: "installer: the first installation lasts through a rotation and an upgrade",
         clusters: &[],
         variants: &[installer::YEARS],

@@ -249,7 +249,7 @@ pub(super) async fn media_of(session: &Session, path: &str) -> Result<String, Ma
 }
 
 /// Returns the IP addresses of a NIC that the guest tools report.
-fn addresses(nic: &wire::Nic) -> Vec<String> {
+pub fn addresses(nic: &wire::Nic) -> Vec<String> {
     let listed = nic
         .ip_list
         .iter()

@@ -12,7 +12,8 @@ use xtask::{progress::Progress, providers::RELEASED, releases};
 use super::{
     bundle::{self, Kubernetes},
     steps::{
-        DOWN, RESCUE, UP, ensure_data_of_snapshot, follow, name_bucket, set_label, shell, vms,
+        DOWN, RESCUE, UP, ensure_data_of_snapshot, follow, name_bucket, set_label, shell,
+        take_snapshot, vms,
     },
     workstation::{ARCHIVE, Workstation},
 };
@@ -76,13 +77,7 @@ async fn back_up(workstation: &Workstation<'_>, s3: &Mirror) -> Result<String> {
     ] {
         workstation.create(&object).await?;
     }
-    shell(workstation, "kubectl basalt backup prod").await?;
-    let newest = "get etcdbackup prod --output=jsonpath={.status.snapshots[0].name}";
-    let snapshot = workstation.kubectl(newest).await?;
-    workstation
-        .kubectl("create configmap after-snapshot")
-        .await?;
-    Ok(snapshot)
+    take_snapshot(workstation).await
 }
 
 fn secret(name: &str, entries: &Value) -> Value {

@@ -143,6 +143,17 @@ pub async fn change_after_snapshot(workstation: &Workstation<'_>) -> Result<Vec<
     vms(workstation, "shop-", "id").await
 }
 
+/// Returns the name of a new snapshot, and then creates the `ConfigMap` `after-snapshot`.
+pub async fn take_snapshot(workstation: &Workstation<'_>) -> Result<String> {
+    shell(workstation, "kubectl basalt backup prod").await?;
+    let newest = "get etcdbackup prod --output=jsonpath={.status.snapshots[0].name}";
+    let snapshot = workstation.kubectl(newest).await?;
+    workstation
+        .kubectl("create configmap after-snapshot")
+        .await?;
+    Ok(snapshot)
+}
+
 /// Fails if the cluster still has the `ConfigMap` that was created after its snapshot.
 pub async fn ensure_data_of_snapshot(workstation: &Workstation<'_>) -> Result<()> {
     let later = workstation

@@ -1,0 +1,87 @@
+//! A client that writes numbered records to a cluster, and remembers which were acknowledged.
+
+use std::{collections::BTreeSet, convert::Infallible, path::Path, time::Duration};
+
+use anyhow::{Result, ensure};
+use environment::wait;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::{
+    Api, Client, Config, ResourceExt,
+    api::{ListParams, PostParams},
+    config::{KubeConfigOptions, Kubeconfig},
+};
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::steps::TIMEOUT;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct Records {
+    config: Config,
+    acknowledged: Mutex<BTreeSet<String>>,
+}
+
+impl Records {
+    pub async fn new(kubeconfig: &Path) -> Result<Self> {
+        let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
+        let mut config =
+            Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+        // It stands for a client whose connection is older than the expiry of the certificates.
+        config.accept_invalid_certs = true;
+        Ok(Self {
+            config,
+            acknowledged: Mutex::default(),
+        })
+    }
+
+    /// Each call has a new connection, because the last one may end at a machine that is gone.
+    pub fn api(&self) -> Result<Api<ConfigMap>> {
+        Ok(Api::namespaced(
+            Client::try_from(self.config.clone())?,
+            "default",
+        ))
+    }
+
+    /// Writes until it is dropped.
+    pub async fn write(&self) -> Result<Infallible> {
+        let mut number = 0;
+        loop {
+            number += 1;
+            let name = format!("record-{number}");
+            let record = json!({"metadata": {"name": name, "labels": {"record": ""}}});
+            let record = serde_json::from_value(record)?;
+            let created = timeout(
+                CALL_TIMEOUT,
+                self.api()?.create(&PostParams::default(), &record),
+            )
+            .await;
+            if matches!(created, Ok(Ok(_))) {
+                self.acknowledged.lock().insert(name);
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Fails unless the cluster accepts another record, and has all. Returns their number.
+    pub async fn check(&self) -> Result<usize> {
+        let before = self.acknowledged.lock().len();
+        let (expected, listed) = wait::until_ok(TIMEOUT, async || {
+            let expected = self.acknowledged.lock().clone();
+            ensure!(expected.len() > before, "no record is accepted");
+            let labelled = ListParams::default().labels("record");
+            let listed = timeout(CALL_TIMEOUT, self.api()?.list_metadata(&labelled)).await??;
+            Ok((expected, listed))
+        })
+        .await?;
+        let found: BTreeSet<_> = listed.iter().map(ResourceExt::name_any).collect();
+        let lost: Vec<_> = expected.difference(&found).collect();
+        ensure!(
+            lost.is_empty(),
+            "the acknowledged records {lost:?} are lost"
+        );
+        Ok(expected.len())
+    }
+}
