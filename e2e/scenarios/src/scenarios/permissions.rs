@@ -389,9 +389,13 @@ async fn rights(environment: &Environment, provider: &Provider) -> Result<BTreeS
             }
         }
     }
-    // All authenticated users may review their own rights. The control plane provider has access to
-    // the objects of all infrastructure providers by a role of its own.
-    rights.retain(|right| !right.resource.starts_with("selfsubject") && right.resource != "*");
+    // Kubernetes lets all service accounts review their own rights, and read its trust bundles. The
+    // control plane provider has access to the objects of all infrastructure providers by a role of
+    // its own.
+    rights.retain(|right| {
+        !right.resource.starts_with("selfsubject")
+            && !["clustertrustbundles", "*"].contains(&right.resource.as_str())
+    });
     Ok(rights)
 }
 
