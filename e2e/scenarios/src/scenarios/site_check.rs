@@ -47,7 +47,8 @@ pub fn media_directory() -> PathBuf {
 }
 
 /// Checks the site with the Secret among the objects of a cluster. `placement` has the flags that
-/// name objects of the site. Returns the steps of the trial, and the problems of the site.
+/// name objects of the site. Returns the steps of the trial, and the problems of the site other
+/// than those of its hosts.
 pub async fn run(
     environment: &Environment,
     shape: &Shape,
@@ -73,16 +74,19 @@ pub async fn run(
     check.args([
         path_flag("ca-file", &environment.site.ca),
         path_flag("media-directory", media_directory()),
-        format!("--upload-port={}", environment.network.site + 1),
         format!("--address={address}"),
     ]);
     // The address is on loopback, where the SSH server of this computer would answer.
     check.args(["--mask=16", "--boot-timeout=20", "--probe-port=1"]);
+    // The simulator picks its port for uploads itself, so the check is given a closed one, and its
+    // findings about hosts are dropped. The trial uploads to the URL that the site answers with.
+    check.arg("--upload-port=1");
     let output = tokio::time::timeout(TIMEOUT, check.kill_on_drop(true).output())
         .await
         .context("the check has not ended")??;
     let Report { mut findings } = serde_json::from_slice(&output.stdout)
         .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+    findings.retain(|finding| !finding.subject.starts_with("host "));
     // With guests, the simulator detaches no volumes from running VMs.
     findings.retain(|finding| {
         finding.subject != "detach volume" || finding.severity != Severity::Warning
