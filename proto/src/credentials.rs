@@ -183,7 +183,7 @@ pub fn site_id(site: &str) -> String {
 }
 
 /// Whether a text is the address of a directory on a CIFS or NFS share.
-fn is_share(address: &str) -> bool {
+pub fn is_share(address: &str) -> bool {
     let (host, directory) = match address.strip_prefix("//") {
         Some(cifs) => cifs.split_once('/').unwrap_or_default(),
         None => address.split_once(":/").unwrap_or_default(),

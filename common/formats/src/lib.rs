@@ -3,5 +3,6 @@
 
 pub mod bundle;
 mod inventory;
+pub mod trial;
 
 pub use inventory::Inventory;

@@ -25,7 +25,8 @@ enum Command {
     /// List the fields and codes in which a record of a site differs from the simulator. Exits with
     /// 1 if any do
     Compare {
-        /// Directory that `basalt-dcs-adapter check --create --record` has written
+        /// Directory that `basalt-dcs-adapter check --create --record` has written, or `site-record`
+        /// in the installer's report
         #[arg(value_name = "DIR")]
         record: PathBuf,
     },

@@ -4,20 +4,26 @@
 pub(crate) mod certificates;
 pub mod create;
 pub mod record;
+pub mod search;
 
-use std::{fmt, fs, path::PathBuf, sync::Arc};
+use std::{
+    fmt, fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use clap::Args;
 use dcs_proto::{
     MachineError,
     v1::{GetSiteRequest, OpenSessionRequest},
 };
+use formats::trial::Outcome;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use self::record::{Record, Recording};
+use self::{record::Record, search::Search};
 use crate::{
     inventory,
     output::{Output, print},
@@ -56,14 +62,17 @@ pub struct Options {
     create: bool,
     #[command(flatten)]
     trial: TrialOptions,
+    #[command(flatten)]
+    ways: search::OtherWays,
+    /// Save the attempts of --create in this file, in JSON
+    #[arg(long, value_name = "FILE", requires = "create")]
+    save_outcome: Option<PathBuf>,
     /// Save what --create found in this file. The adapter reads it from the key `profile` of the
     /// Secret
     #[arg(long, value_name = "FILE", requires = "create")]
     save_profile: Option<PathBuf>,
-    /// Save the requests and responses of --create in this directory, without secrets, and with
-    /// names and addresses replaced. `basalt-dcs-simulator compare` reads them
-    #[arg(long, value_name = "DIR", requires = "create")]
-    record: Option<PathBuf>,
+    #[command(flatten)]
+    record: record::Destination,
     /// Print only the steps of --create, and problems
     #[arg(long, requires = "create")]
     brief: bool,
@@ -73,7 +82,7 @@ pub struct Options {
 }
 
 /// Options of `check --create`.
-#[derive(Args, Default)]
+#[derive(Args, Clone, Default)]
 pub struct TrialOptions {
     /// VM template for --create [default: the only one]
     #[arg(long, value_name = "NAME", requires = "create")]
@@ -89,6 +98,9 @@ pub struct TrialOptions {
         conflicts_with = "datastore"
     )]
     pub datastore_cluster: Option<String>,
+    /// Datastore to which --create uploads its boot medium [default: that of the system disk]
+    #[arg(long, value_name = "NAME", requires = "create")]
+    pub iso_datastore: Option<String>,
     /// How --create allocates the space of disks [default: thick where the site supports it]
     #[arg(long, value_enum, ignore_case = true, requires = "create")]
     pub provisioning: Option<create::Provisioning>,
@@ -183,15 +195,7 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
     } else {
         request
     };
-    let mut recording = None;
-    if let Some(directory) = &options.record {
-        // A directory that cannot be written must show before the VM is created.
-        Record::default().save(directory)?;
-        recording = Some((
-            directory,
-            Recording::start(&service.sessions, &request).map_err(|error| error.to_string())?,
-        ));
-    }
+    let recording = options.record.start(&service.sessions)?;
     let found = findings(&service.sessions, request.clone(), options.upload_port).await;
     let is_usable = has_logged_in(&found);
     let needs_bundle = service.sessions.skips_verification(&request)
@@ -211,12 +215,19 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
         )
         .await;
     }
-    let mut profile = None;
+    let mut outcome = Outcome::default();
     if options.create && is_usable {
-        profile = create::run(&service, request, &options.trial, &mut report)
-            .await
-            .map(|found| found.to_string());
+        let search = Search {
+            service: &service,
+            request: &request,
+            upload_port: options.upload_port,
+        };
+        outcome = search.run(&options.trial, &options.ways, &mut report).await;
     }
+    if let Some(path) = &options.save_outcome {
+        save(path, &json!(outcome))?;
+    }
+    let profile = outcome.profile;
     if let Some(profile) = &profile {
         report(Finding::new(Severity::Ok, "profile", profile));
     }
@@ -248,13 +259,17 @@ pub async fn run(options: &Options, sessions: Sessions) -> Result<usize, String>
                 path.display()
             )
         })?;
-        fs::write(path, profile + "\n")
-            .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        save(path, &profile)?;
     }
     Ok(all
         .iter()
         .filter(|finding| finding.severity == Severity::Problem)
         .count())
+}
+
+fn save(path: &Path, content: &impl fmt::Display) -> Result<(), String> {
+    fs::write(path, format!("{content}\n"))
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
 fn announce(options: &Options, endpoint: &str) {

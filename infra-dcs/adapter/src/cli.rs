@@ -10,7 +10,7 @@ use clap::{Args, Parser, Subcommand};
 use process::telemetry::{self, TelemetryArgs};
 
 use crate::{
-    check,
+    check::{self, record::Destination},
     error::Error,
     import, names, orphans,
     output::Output,
@@ -80,6 +80,8 @@ enum Command {
         #[command(flatten)]
         options: import::Options,
         #[command(flatten)]
+        record: Destination,
+        #[command(flatten)]
         client: Client,
     },
     /// List the VM templates, compute clusters, folders, port groups and datastores of a site
@@ -88,6 +90,8 @@ enum Command {
     Inventory {
         #[command(flatten)]
         options: names::Options,
+        #[command(flatten)]
+        record: Destination,
         #[command(flatten)]
         client: Client,
     },
@@ -160,6 +164,8 @@ struct Serve {
     #[arg(long, env = "REFLECTION")]
     reflection: bool,
     #[command(flatten)]
+    record: Destination,
+    #[command(flatten)]
     telemetry: TelemetryArgs,
 }
 
@@ -217,12 +223,14 @@ pub async fn run(cli: Cli) -> Result<(), Error> {
             allow_uid,
             client,
             reflection,
+            record,
             telemetry,
         }) => {
             let telemetry =
                 telemetry::init(&telemetry, "basalt-dcs-adapter", env!("CARGO_PKG_VERSION"))
                     .map_err(Error::Flags)?;
-            let served = serve(&socket, allow_uid, reflection, client.sessions()?).await;
+            let command = async |sessions| serve(&socket, allow_uid, reflection, sessions).await;
+            let served = record.around(client.sessions()?, command).await;
             telemetry.flush().await;
             served
         }
@@ -236,12 +244,24 @@ pub async fn run(cli: Cli) -> Result<(), Error> {
                 problems => Err(Error::Site(problems)),
             }
         }
-        Command::Import { options, client } => import::run(&options, &client.sessions()?)
-            .await
-            .map_err(Error::Input),
-        Command::Inventory { options, client } => names::run(&options, &client.sessions()?)
-            .await
-            .map_err(Error::Input),
+        Command::Import {
+            options,
+            record,
+            client,
+        } => {
+            let command =
+                async |sessions| import::run(&options, &sessions).await.map_err(Error::Input);
+            record.around(client.sessions()?, command).await
+        }
+        Command::Inventory {
+            options,
+            record,
+            client,
+        } => {
+            let command =
+                async |sessions| names::run(&options, &sessions).await.map_err(Error::Input);
+            record.around(client.sessions()?, command).await
+        }
         Command::Vms { options, client } => vms::run(&options, &client.sessions()?)
             .await
             .map_err(Error::Input),

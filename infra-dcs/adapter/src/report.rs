@@ -34,7 +34,7 @@ pub struct Options {
 /// Prints the report in JSON.
 pub async fn run(options: &Options, sessions: &Sessions) -> Result<(), String> {
     let request = Secret::read(&options.secret)?.session;
-    let recording = Recording::start(sessions, &request).map_err(|error| error.to_string())?;
+    let recording = Recording::start(sessions);
     let findings = check::findings(sessions, request.clone(), check::UPLOAD_PORT).await;
     let mut report = json!({"findings": findings});
     // A second refused login would bring the user closer to being locked.

@@ -25,7 +25,7 @@ use crate::{
     protection::Protection,
     task_tracker::TaskTracker,
     vrm::{
-        Account, Rate, Trust, Vrm,
+        Account, Rate, Recorder, Trust, Vrm,
         ownership::Check,
         wire::{NamedObject, UnpagedLists},
     },
@@ -102,6 +102,8 @@ pub struct Sessions {
     metrics: MetricsRegistry,
     media_directory: PathBuf,
     protection: Protection,
+    /// All clients send their requests through it.
+    pub(crate) recorder: Recorder,
     clients: Mutex<VecDeque<(Vec<u8>, Arc<Vrm>)>>,
     rankings: Mutex<VecDeque<(String, Arc<DatastoreRanking>)>>,
     open: Mutex<VecDeque<(String, Arc<Session>)>>,
@@ -122,6 +124,7 @@ impl Sessions {
             metrics,
             media_directory: PathBuf::new(),
             protection: Protection::default(),
+            recorder: Recorder::default(),
             clients,
             rankings,
             open,
@@ -267,7 +270,7 @@ impl Sessions {
     }
 
     /// Returns the client that the sessions of a request's account share.
-    pub(crate) fn client(&self, request: &OpenSessionRequest) -> Result<Arc<Vrm>, MachineError> {
+    fn client(&self, request: &OpenSessionRequest) -> Result<Arc<Vrm>, MachineError> {
         let user_type = if request.user_type() == UserType::Domain {
             UserType::Domain
         } else {
@@ -306,7 +309,13 @@ impl Sessions {
             key: request.key.as_str().into(),
             user_type,
         };
-        let vrm = Vrm::new(account, &trust, self.rate, &self.metrics)?;
+        let vrm = Vrm::new(
+            account,
+            &trust,
+            self.rate,
+            &self.metrics,
+            self.recorder.clone(),
+        )?;
         if clients.len() >= MAX_CLIENTS {
             clients.pop_front();
         }

@@ -97,7 +97,7 @@ async fn own_record(release: Release) -> Result<Record> {
         false,
         Rate::per_second(CALLS_PER_SECOND),
     ));
-    let recording = Recording::start(&sessions, &request)?;
+    let recording = Recording::start(&sessions);
     let mut found =
         check::findings(&sessions, request.clone(), simulator.upload_address.port()).await;
     check::create::run(&Service::new(sessions), request, &options, |finding| {

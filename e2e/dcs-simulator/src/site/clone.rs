@@ -60,6 +60,7 @@ pub(super) struct PropertiesRequest {
     pub boot_firmware: Option<Firmware>,
     /// VRM spells the field this way.
     reover_by_host: bool,
+    pub is_auto_upgrade: Option<bool>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -170,6 +171,7 @@ impl Site {
             host,
             bound_to_host: host.is_some(),
             starts_with_host: config.properties.reover_by_host,
+            keeps_tools: config.properties.is_auto_upgrade == Some(false),
             cpus,
             memory_mb,
             nics,

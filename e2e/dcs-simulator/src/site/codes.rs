@@ -111,6 +111,7 @@ codes! {
     DOMAIN_CREDENTIAL = 10_100_343 "The credential of the domain user is invalid.";
     NOT_ACTIVATED = 10_100_353 "The user has not been activated.";
     NO_ROLE = 10_100_354 "The user has no role.";
+    USER_TYPE = 10_100_380 "The type of the user is wrong.";
     TOO_MANY_PROPERTIES = 10_110_001 "There are too many custom properties.";
 
     VM_NOT_FOUND = 10_300_001 "The VM does not exist.";

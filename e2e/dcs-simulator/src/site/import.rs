@@ -174,6 +174,7 @@ impl Site {
                 cdrom: descriptor.cdrom,
                 os_version: Some(os_options.os_version),
             },
+            keeps_tools: config.properties.is_auto_upgrade == Some(false),
             cluster,
             cpus,
             memory_mb,

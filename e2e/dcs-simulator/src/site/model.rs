@@ -216,6 +216,9 @@ pub struct Vm {
     /// `reoverByHost` of the clone call. It has no effect on the guest.
     #[serde(default)]
     pub starts_with_host: bool,
+    /// Whether the clone or import has switched `isAutoUpgrade` off. It has no effect on the guest.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_tools: bool,
     pub status: VmStatus,
     pub tools: Tools,
     /// Host name that the guest tools report.

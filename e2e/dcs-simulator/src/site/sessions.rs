@@ -148,6 +148,9 @@ impl Site {
             Account::NotActivated => return codes::NOT_ACTIVATED.refuse(),
             _ => {}
         }
+        if (login.kind, user.file.kind) == (UserType::Interconnect, UserType::Local) {
+            return codes::USER_TYPE.refuse();
+        }
         let expected = if login.is_plain {
             user.file.password.clone()
         } else {

@@ -374,7 +374,7 @@ fn vm_config(site: &Site, of: &Vm, disks: &[Value]) -> Value {
             "reoverByHost": of.starts_with_host,
             "clockMode": "freeClock",
             "isEnableMemVol": false,
-            "isAutoUpgrade": true,
+            "isAutoUpgrade": !of.keeps_tools,
             "attachType": false,
             "secureVmType": null,
         },

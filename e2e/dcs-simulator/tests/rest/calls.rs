@@ -140,6 +140,7 @@ async fn run_all(calls: &[Call]) {
     let mut site = SiteFile::built_in().unwrap();
     let users = json!([
         {"name": "dora", "password": "Domain@1", "type": "domain"},
+        {"name": "petra", "password": "Portal@1", "type": "local"},
         {"name": "rolf", "password": "Roleless@1", "type": "interconnect", "role": ""},
         {
             "name": "audrey",

@@ -67,7 +67,7 @@ pub async fn run_with(
     let service = Service::new(sessions().with_media_directory(directory.clone()));
     let request = opening(client, settings);
     let mut found: Vec<Finding> = Vec::new();
-    let profile = create::run(&service, request, options, |finding| found.push(finding)).await;
+    let ended = create::run(&service, request, options, |finding| found.push(finding)).await;
     assert_eq!(count().await, vms, "the VM is deleted");
     assert_eq!(
         client.control(Method::GET, "/files", Value::Null).await,
@@ -78,7 +78,7 @@ pub async fn run_with(
         client.control(Method::GET, "/volumes", Value::Null).await,
         volumes
     );
-    (found, profile)
+    (found, ended.profile)
 }
 
 /// Starts a site with a share in which checks store their medium.

@@ -18,9 +18,9 @@ use crate::{
     client::{Client, DATASTORE},
 };
 
-const NFS: &str = "nas:/images/node.ovf";
-const CIFS: &str = "//nas/images/node.ovf";
-const PASSWORD: &str = "canary-password";
+pub const NFS: &str = "nas:/images/node.ovf";
+pub const CIFS: &str = "//nas/images/node.ovf";
+pub const PASSWORD: &str = "canary-password";
 
 #[derive(Parser)]
 struct Arguments {
@@ -29,7 +29,7 @@ struct Arguments {
 }
 
 /// Returns the descriptor of the node image.
-fn descriptor() -> String {
+pub fn descriptor() -> String {
     let template = include_str!("../../../../infra-dcs/image/template.ovf");
     let values = [
         ("@NAME@", "node"),
@@ -45,7 +45,7 @@ fn descriptor() -> String {
 }
 
 /// Returns a dynamic VHD, which begins and ends with its footer.
-fn vhd(capacity: u64) -> Vec<u8> {
+pub fn vhd(capacity: u64) -> Vec<u8> {
     let mut footer = [0; 512];
     footer[..8].copy_from_slice(b"conectix");
     footer[48..56].copy_from_slice(&capacity.to_be_bytes());
@@ -54,13 +54,13 @@ fn vhd(capacity: u64) -> Vec<u8> {
 }
 
 /// A site with a directory that is both an NFS and a CIFS share.
-struct Site {
-    client: Client,
-    share: tempfile::TempDir,
+pub struct Site {
+    pub client: Client,
+    pub share: tempfile::TempDir,
 }
 
 impl Site {
-    async fn new() -> Self {
+    pub async fn new() -> Self {
         let share = tempfile::tempdir().unwrap();
         let mut file = SiteFile::built_in().unwrap();
         file.shares = serde_json::from_value(json!([
@@ -73,6 +73,10 @@ impl Site {
             },
         ]))
         .unwrap();
+        // A check connects to each host before it uploads.
+        for host in &mut file.clusters[0].hosts {
+            host.ip = "127.0.0.1".into();
+        }
         let site = Self {
             client: Client::on(file).await,
             share,
@@ -82,7 +86,7 @@ impl Site {
     }
 
     /// Writes a package with correct checksums.
-    fn publish(&self, descriptor: &str, disk: &[u8]) {
+    pub fn publish(&self, descriptor: &str, disk: &[u8]) {
         let lines =
             [("node.ovf", descriptor.as_bytes()), ("node-vda.vhd", disk)].map(|(name, content)| {
                 self.write(name, content);
@@ -98,7 +102,7 @@ impl Site {
         fs::write(self.share.path().join(name), content).unwrap();
     }
 
-    fn secret(&self, password: &str) -> Secret {
+    pub fn secret(&self, password: &str) -> Secret {
         let simulator = self.client.simulator();
         let values = json!({
             "endpoint": format!("https://{}", simulator.address), "authUser": "basalt", "authKey": "Basalt@12345",
@@ -120,7 +124,7 @@ impl Site {
         import::import(&options, &self.secret(password), &sessions(), |_| {}).await
     }
 
-    async fn import(&self, arguments: &[&str]) -> Result<Template, String> {
+    pub async fn import(&self, arguments: &[&str]) -> Result<Template, String> {
         self.import_as(PASSWORD, arguments).await
     }
 
@@ -166,6 +170,7 @@ async fn imports_template_with_hardware_of_descriptor() {
     for (pointer, expected) in [
         ("/isTemplate", json!(true)),
         ("/status", json!("stopped")),
+        ("/vmConfig/properties/isAutoUpgrade", json!(false)),
         ("/vmConfig/cpu/quantity", json!(2)),
         ("/vmConfig/memory/quantityMB", json!(4096)),
         ("/vmConfig/disks/0/quantityGB", json!(8)),
@@ -265,6 +270,17 @@ async fn repeated_import_creates_one_template() {
         (first.imported, second.imported, first.urn),
         (true, false, second.urn)
     );
+    assert_eq!(site.names().await, ["basalt-node", "node"]);
+    site.client.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imports_through_the_other_protocol_once() {
+    let site = Site::new().await;
+    let arguments = ["other:/images/node.ovf", "--other-url", CIFS];
+    for is_new in [true, false] {
+        assert_eq!(site.import(&arguments).await.unwrap().imported, is_new);
+    }
     assert_eq!(site.names().await, ["basalt-node", "node"]);
     site.client.end().await;
 }
@@ -534,9 +550,12 @@ async fn names_the_raw_disk_if_the_site_does_not_take_the_package() {
         (json!("ignore"), "shows no VM template"),
         (json!({"task": {"noEffect": true}}), "has no disk"),
     ] {
-        let rule = json!({"path": "*/import", "times": 1, "fault": fault});
+        let rule = json!({"path": "*/import", "fault": fault});
         site.client.control(Method::POST, "/faults", rule).await;
         site.refuses(NFS, cause, "raw disk").await;
+        site.client
+            .control(Method::DELETE, "/faults", Value::Null)
+            .await;
     }
     site.client.end().await;
 }

@@ -13,6 +13,7 @@ mod check_guest;
 mod client;
 mod differences;
 mod faults;
+mod guesses;
 mod import;
 mod inventory;
 mod page;

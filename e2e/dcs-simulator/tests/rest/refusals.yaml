@@ -449,11 +449,14 @@ logins_with_wrong_headers:
 - call: POST /service/session
   headers: {X-Auth-User: rolf, X-Auth-Key: Roleless@1, X-ENCRYPT-ALGORITHM: "1"}
   error: 10100354
+- call: POST /service/session
+  headers: {X-Auth-User: petra, X-Auth-Key: Portal@1, X-ENCRYPT-ALGORITHM: "1"}
+  error: 10100380
 # The header of release 6 has another spelling.
 - call: POST /service/session
   headers: {X-Auth-User: basalt, X-Auth-Key: Basalt@12345, X-ENCRIPT-ALGORITHM: "1"}
   error: 10100103
-- {call: GET control/counters, has: {/logins: 11, /failedLogins: 10}}
+- {call: GET control/counters, has: {/logins: 12, /failedLogins: 11}}
 
 logins_by_the_state_of_the_account:
 - {call: PUT control/users/basalt, body: {account: locked}}

@@ -7,7 +7,7 @@ mod hot_plug;
 mod request;
 mod source;
 
-use std::path::PathBuf;
+use std::{iter, path::PathBuf};
 
 use clap::{Args, ValueEnum};
 use dcs_proto::{MachineError, error::Reason, v1::Task};
@@ -20,7 +20,10 @@ use crate::{
     inventory,
     output::{Output, print},
     secret::Secret,
-    service::{tasks, templates},
+    service::{
+        tasks, templates,
+        tools::{self, ToolsUpgrade},
+    },
     session::{Session, Sessions},
     vrm::{codes, path_of, wire},
 };
@@ -38,6 +41,9 @@ pub struct Options {
     /// File with the credentials Secret in YAML or JSON, or `-` for standard input
     #[arg(value_name = "SECRET", default_value = "-")]
     secret: PathBuf,
+    /// The same descriptor through another protocol, which is tried if the site does not import URL
+    #[arg(long, value_name = "URL")]
+    other_url: Option<String>,
     /// Name of the VM template, for vmTemplateName [default: that of the descriptor's file, without
     /// .ovf]
     #[arg(long, value_name = "NAME")]
@@ -137,6 +143,13 @@ pub async fn import(
     report: impl FnMut(String),
 ) -> Result<Template, String> {
     let source = Source::new(&options.url, secret)?;
+    let other = options
+        .other_url
+        .as_ref()
+        .map(|url| Source::new(url, secret));
+    let other = other
+        .transpose()
+        .map_err(|error| format!("--other-url: {error}"))?;
     let name = options.name.as_ref().unwrap_or(&source.stem);
     if name.trim().is_empty() || name.chars().count() > MAX_NAME {
         return Err(format!("--name: must have 1 to {MAX_NAME} characters"));
@@ -152,7 +165,20 @@ pub async fn import(
         name,
         report,
     };
-    import.run().await.map_err(|error| source.explain(&error))
+    let error = match import.run().await {
+        Ok(template) => return Ok(template),
+        Err(error) => error,
+    };
+    let Some(other) = other.as_ref().filter(|_| error.is_refusal()) else {
+        return Err(source.explain(&error));
+    };
+    (import.report)(format!(
+        "The site did not import {}: {}.",
+        source.url,
+        source.without_password(&error)
+    ));
+    import.source = other;
+    import.run().await.map_err(|error| other.explain(&error))
 }
 
 struct Import<'a, R> {
@@ -197,17 +223,16 @@ impl<R: FnMut(String)> Import<'_, R> {
         };
         let mut body = request::build(self.session, self.source, self.options, &descriptor).await?;
         body["name"] = json!(self.name);
-        body["description"] = json!(self.description());
+        body["description"] = json!(description(&self.source.url));
         (self.report)(format!(
             "Importing {} as VM template {}.",
             self.source.url, self.name
         ));
-        let path = format!("{}/vms/action/import", self.session.site_path);
-        let permit = self.session.check(None).creation();
-        let started = permit
-            .send(Method::POST, &path, &[], Some(&body))
-            .await
-            .map_err(may_continue)?;
+        let mut sent = self.send(&body, ToolsUpgrade::Off).await;
+        if sent.as_ref().is_err_and(tools::may_be_refused) && self.find().await?.is_none() {
+            sent = self.send(&body, ToolsUpgrade::Unspecified).await;
+        }
+        let started = sent.map_err(may_continue)?;
         let task = tasks::started(self.session, &started, "");
         let urn = match task.entity_urn.as_str() {
             "" => self
@@ -219,8 +244,22 @@ impl<R: FnMut(String)> Import<'_, R> {
         self.finish(&urn, task).await
     }
 
-    fn description(&self) -> String {
-        format!("Imported by basalt-dcs-adapter from {}", self.source.url)
+    async fn send(
+        &self,
+        body: &Value,
+        tools: ToolsUpgrade,
+    ) -> Result<wire::TaskResponse, MachineError> {
+        let mut body = body.clone();
+        tools.set_in(&mut body["vmConfig"]);
+        let path = format!("{}/vms/action/import", self.session.site_path);
+        let permit = self.session.check(None).creation();
+        permit.send(Method::POST, &path, &[], Some(&body)).await
+    }
+
+    fn is_own(&self, template: &wire::Vm) -> bool {
+        let Options { url, other_url, .. } = self.options;
+        let mut urls = iter::once(url).chain(other_url);
+        urls.any(|url| template.description == Some(description(url)))
     }
 
     /// Returns the URN of the template that an earlier command has created. Fails if another one
@@ -232,7 +271,7 @@ impl<R: FnMut(String)> Import<'_, R> {
         found.retain(|vm| vm.name == self.name && vm.status != "recycling");
         match found.as_slice() {
             [] => Ok(None),
-            [one] if one.description == Some(self.description()) => Ok(Some(one.urn.clone())),
+            [one] if self.is_own(one) => Ok(Some(one.urn.clone())),
             [_] => Err(self.conflict(&format!("was not imported from {}", self.source.url))),
             [..] => Err(self.conflict("its name is not unique")),
         }
@@ -317,6 +356,10 @@ impl<R: FnMut(String)> Import<'_, R> {
             warning,
         })
     }
+}
+
+fn description(url: &str) -> String {
+    format!("Imported by basalt-dcs-adapter from {url}")
 }
 
 fn without_effect(result: &str) -> MachineError {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::{
     disk_options::{DiskOptions, Target},
     disk_order, share,
+    tools::ToolsUpgrade,
 };
 use crate::vrm::{marks, wire};
 
@@ -24,6 +25,7 @@ pub(super) fn body(
     template: &wire::Vm,
     targets: &[Target],
     options: DiskOptions,
+    tools: ToolsUpgrade,
 ) -> Value {
     let template_nics = template.vm_config.nics.as_deref().unwrap_or_default();
     let disks: Vec<Value> = request
@@ -57,6 +59,7 @@ pub(super) fn body(
         "properties": {"reoverByHost": true},
         "disks": disks,
     });
+    tools.set_in(&mut config);
     if !request.nics.is_empty() {
         let nic = |(index, nic): (usize, &dcs_proto::v1::NicSpec)| {
             // Reuse the name of the template's NIC: with another name, VRM adds a NIC.
@@ -175,7 +178,14 @@ mod tests {
             nics: vec![NicSpec::default()],
             ..CreateMachineRequest::default()
         };
-        let body = body(&request, &owner(), &template, &[], DiskOptions::default());
+        let body = body(
+            &request,
+            &owner(),
+            &template,
+            &[],
+            DiskOptions::default(),
+            ToolsUpgrade::Off,
+        );
         for (pointer, expected) in [
             ("/isSrcTemplate", json!(true)),
             (
@@ -189,7 +199,10 @@ mod tests {
             ("/vmConfig/memory/reservation", json!(4096)),
             ("/vmConfig/disks/0/quantityGB", json!(20)),
             ("/vmConfig/nics/0/connectAtPowerOn", json!(true)),
-            ("/vmConfig/properties", json!({"reoverByHost": true})),
+            (
+                "/vmConfig/properties",
+                json!({"reoverByHost": true, "isAutoUpgrade": false}),
+            ),
         ] {
             assert_eq!(body.pointer(pointer), Some(&expected), "{pointer}");
         }
@@ -249,6 +262,7 @@ mod tests {
             &template,
             &targets,
             DiskOptions::default(),
+            ToolsUpgrade::Off,
         );
         let names: Vec<_> = body["vmConfig"]["nics"]
             .as_array()

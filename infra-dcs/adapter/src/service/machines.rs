@@ -23,7 +23,9 @@ use serde_json::{Value, json};
 use super::{
     clone_request,
     disk_options::{self, Thin},
-    disk_order, media, tasks, volumes,
+    disk_order, media, tasks,
+    tools::{self, ToolsUpgrade},
+    volumes,
 };
 use crate::{
     fault,
@@ -39,13 +41,26 @@ pub(super) async fn create(
     session: &Session,
     request: CreateMachineRequest,
 ) -> Result<Task, MachineError> {
-    disk_options::thick_or_thin(|thin| find_or_create(session, &request, thin)).await
+    let request = &request;
+    let create = |tools| {
+        disk_options::thick_or_thin(move |thin| find_or_create(session, request, thin, tools))
+    };
+    match create(ToolsUpgrade::Off).await {
+        Err(error) if tools::may_be_refused(&error) => {
+            tracing::warn!(
+                "The site refuses a clone. Trying it with automatic upgrades of guest tools."
+            );
+            create(ToolsUpgrade::Unspecified).await
+        }
+        created => created,
+    }
 }
 
 async fn find_or_create(
     session: &Session,
     request: &CreateMachineRequest,
     thin: Thin,
+    tools: ToolsUpgrade,
 ) -> Result<Task, MachineError> {
     let owner = request.owner.clone().unwrap_or_default();
     if request.attempt.is_empty() || owner.uid.is_empty() {
@@ -83,7 +98,7 @@ async fn find_or_create(
         })
         .collect();
     let targets = disk_options::read_targets(session, &disks).await?;
-    let body = |options| clone_request::body(request, &owner, &template, &targets, options);
+    let body = |options| clone_request::body(request, &owner, &template, &targets, options, tools);
     let sent = disk_options::send(session, &permit, "vrm-clone", &path, &targets, thin, body).await;
     if sent
         .as_ref()

@@ -14,6 +14,7 @@ pub(crate) mod rules;
 pub(crate) mod share;
 pub(crate) mod tasks;
 pub(crate) mod templates;
+pub(crate) mod tools;
 pub(crate) mod volumes;
 
 use std::{pin::Pin, sync::Arc};

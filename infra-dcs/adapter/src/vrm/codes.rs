@@ -38,6 +38,10 @@ pub mod done {
     pub const RULE_GONE: &[&str] = &["10300130"];
 }
 
+/// A parameter is invalid. The code does not say which.
+pub const BAD_PARAMETER: &[&str] = &[
+    "10000001", "10000012", "10000013", "10000016", "10000018", "10400002", "11400000",
+];
 /// The guest tools do not run, so the VM can only be stopped forcibly.
 pub const NO_TOOLS: &[&str] = &["10300026"];
 /// The datastore supports only thin disks.

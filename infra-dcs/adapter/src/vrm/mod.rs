@@ -77,6 +77,7 @@ impl Vrm {
         trust: &Trust,
         rate: Rate,
         metrics: &MetricsRegistry,
+        recorder: Recorder,
     ) -> Result<Arc<Self>, MachineError> {
         let base: Url = account.endpoint.parse().map_err(|error| {
             MachineError::new(
@@ -91,7 +92,6 @@ impl Vrm {
             ));
         }
         let http = http::client(&base, trust)?;
-        let recorder = Recorder::default();
         let login = Login::new(account, recorder.clone())?;
         Ok(Arc::new(Self {
             http,
@@ -125,11 +125,6 @@ impl Vrm {
     /// Returns the limit for calls to the site.
     pub fn rate(&self) -> Rate {
         self.rate_limiter.lock().rate()
-    }
-
-    /// Returns the recorder through which all requests are sent.
-    pub fn recorder(&self) -> &Recorder {
-        &self.recorder
     }
 
     /// Metrics of the site.

@@ -1,7 +1,7 @@
-//! Keeps the requests of a client with their responses, for `check --record`. They contain secrets
+//! Keeps the requests of a client with their responses, for `--record`. They contain secrets
 //! until they are redacted.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
 use reqwest::{RequestBuilder, Response, header::HeaderMap};
@@ -10,6 +10,9 @@ use serde_json::Value;
 
 /// Stands for the URL of an upload, which is a secret.
 pub const UPLOAD: &str = "(upload)";
+
+/// Maximum number of exchanges that are kept. The last ones show why a command has failed.
+const LIMIT: usize = 5000;
 
 /// A request and its response. Of the headers, only the version of the API is kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +38,7 @@ pub struct Exchange {
 #[derive(Default)]
 pub struct Recorded {
     /// The exchanges, in the order in which they ended.
-    pub exchanges: Vec<Exchange>,
+    pub exchanges: VecDeque<Exchange>,
     /// Users, passwords and tokens of their headers, which a site may repeat in a body.
     pub credentials: Vec<String>,
 }
@@ -100,7 +103,10 @@ impl Recorder {
         };
         let answer = answer.await;
         if let Some(recorded) = self.0.lock().as_mut() {
-            recorded.exchanges.push(exchange);
+            if recorded.exchanges.len() == LIMIT {
+                recorded.exchanges.pop_front();
+            }
+            recorded.exchanges.push_back(exchange);
             credentials.retain(|credential| !recorded.credentials.contains(credential));
             recorded.credentials.extend(credentials);
         }

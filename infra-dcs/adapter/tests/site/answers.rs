@@ -43,8 +43,18 @@ async fn delays_logins_of_a_user_who_must_change_the_password() {
 }
 
 #[tokio::test]
-async fn delays_logins_after_an_unknown_refusal_of_the_user() {
+async fn names_the_type_that_a_user_needs() {
     let (error, logins) = refused_login(Reply::refusal(400, "10100380")).await;
+    assert!(
+        error.message.contains("interface interconnection"),
+        "{error:?}"
+    );
+    assert_eq!((error.reason, logins), (Reason::Credentials, 1));
+}
+
+#[tokio::test]
+async fn delays_logins_after_an_unknown_refusal_of_the_user() {
+    let (error, logins) = refused_login(Reply::refusal(400, "10109999")).await;
     assert_eq!((error.reason, logins), (Reason::Credentials, 1));
 }
 

@@ -8,6 +8,7 @@ use dcs_proto::{
     error::Reason,
     v1::{self, machine_service_server::MachineService},
 };
+use formats::trial::Step;
 use ipnet::Ipv4Net;
 use tokio::{net::TcpStream, time::timeout};
 use tonic::Request;
@@ -22,7 +23,7 @@ use super::{
 const CONNECT: Duration = Duration::from_secs(3);
 
 /// Options of `check --create` for the guest.
-#[derive(Args, Default)]
+#[derive(Args, Clone, Default)]
 pub struct GuestOptions {
     /// Unused IPv4 address that the boot medium gives the VM of --create. The check passes only if
     /// the guest takes it
@@ -134,7 +135,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         let Some(address) = options.address else {
             return Ok(());
         };
-        self.begin("address")?;
+        self.begin(Step::Address)?;
         options.network()?;
         let session = self.session.clone();
         let port = options.probe_port;
@@ -171,7 +172,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         let Some(address) = options.address else {
             return Ok(());
         };
-        self.begin("boot guest")?;
+        self.begin(Step::BootGuest)?;
         let port = options.probe_port;
         loop {
             let vm = self.read_vm(urn).await?;
@@ -188,6 +189,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
                 return Ok(());
             }
             if self.since.elapsed().as_secs() >= options.boot_timeout {
+                self.cure = Some(cure(options));
                 return Err(MachineError::new(
                     Reason::Unsupported,
                     failure(options, address, &vm),
@@ -199,10 +201,8 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
     }
 }
 
-/// Explains why a guest may not have its address.
+/// Says what shows that a guest does not have its address.
 fn failure(options: &GuestOptions, address: Ipv4Addr, vm: &v1::Machine) -> String {
-    let format = options.boot_format.to_possible_value().unwrap_or_default();
-    let format = format.get_name();
     let seconds = options.boot_timeout;
     let port = options.probe_port;
     let evidence = if vm.tools_running {
@@ -210,10 +210,15 @@ fn failure(options: &GuestOptions, address: Ipv4Addr, vm: &v1::Machine) -> Strin
     } else {
         format!("it has no running guest tools, and does not answer on port {port}")
     };
+    format!("the guest did not take {address} within {seconds} s: {evidence}")
+}
+
+fn cure(options: &GuestOptions) -> String {
+    let format = options.boot_format.to_possible_value().unwrap_or_default();
     format!(
-        "the guest did not take {address} within {seconds} s: {evidence}; check that the VM \
-         template has never been started and reads --boot-format {format}, its firmware, and that \
-         --port-group has this network"
+        "check that the VM template has never been started and reads --boot-format {}, its \
+         firmware, and that --port-group has this network",
+        format.get_name()
     )
 }
 

@@ -5,22 +5,31 @@ use dcs_proto::{
     error::{RUNNING_DRIVE, UPLOAD_DATASTORE, UPLOAD_HOST},
     v1::{self, machine_service_server::MachineService},
 };
+use formats::trial::Step;
 use tonic::Request;
 
-use super::{Finding, GuestOptions, MEDIA, POLL, Trial, boot_data, owner, seen, without_effect};
+use super::{
+    Finding, GuestOptions, MEDIA, POLL, Trial, boot_data, datastore, owner, seen, without_effect,
+};
 use crate::{inventory, profile::Feature};
 
 impl<R: FnMut(Finding)> Trial<'_, R> {
-    /// Stores the boot medium, and returns its path. An error names the way that the site needs
-    /// instead.
+    /// Returns the datastore to which the boot medium is uploaded.
+    pub(super) fn media_datastore(&self, plan: &v1::CreateMachineRequest) -> String {
+        self.iso_datastore_urn
+            .clone()
+            .unwrap_or_else(|| datastore(plan))
+    }
+
+    /// Stores the boot medium, and returns its path. After an error, the cure names the way that
+    /// the site needs instead.
     pub(super) async fn store_medium(
         &mut self,
         datastore_urn: String,
         guest: &GuestOptions,
         vm: &v1::Machine,
     ) -> Result<String, MachineError> {
-        const STEP: &str = "store medium";
-        self.begin(STEP)?;
+        self.begin(Step::StoreMedium)?;
         let error = match self.put_medium(&datastore_urn, guest.medium(vm)?).await {
             Ok(path) => {
                 self.end(&format!(", as {path}"));
@@ -33,18 +42,17 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         } else if !error.is_about(UPLOAD_DATASTORE) {
             return Err(error);
         } else if let Some(name) = self.find_datastore_for_media(&datastore_urn).await? {
+            self.ended.iso_datastore = Some(name.clone());
             format!(
                 "datastore {name} takes boot media: use it as cdRomDatastoreName, and with \
-                 --datastore"
+                 --iso-datastore"
             )
         } else {
             "no datastore takes boot media: set mediaShare in the Secret".to_owned()
         };
-        self.subject = STEP;
-        Err(MachineError {
-            message: format!("{}; {cure}", error.message.trim_end_matches('.')),
-            ..error
-        })
+        self.step = Step::StoreMedium;
+        self.cure = Some(cure);
+        Err(error)
     }
 
     /// Returns the name of another datastore that takes an upload.
@@ -99,7 +107,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             owner: Some(owner()),
             ..v1::AttachBootMediaRequest::default()
         };
-        self.begin("attach medium")?;
+        self.begin(Step::AttachMedium)?;
         match self.attach_before_start(&request).await {
             Ok(()) => self.end(", before the start"),
             Err(error) if error.is_about(RUNNING_DRIVE) => self.end(", refused: the VM must run"),
@@ -111,7 +119,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         // The controller may read the drive of the stopped VM, which takes another call.
         self.read_vm(urn).await?;
 
-        self.begin("start VM")?;
+        self.begin(Step::StartVm)?;
         let vm = match self.start_vm(urn).await {
             // A start that fails because of a medium on a share also ejects it.
             Err(error) if error.is_refusal() => self.start_vm(urn).await?,
@@ -145,7 +153,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         request: &v1::AttachBootMediaRequest,
         guest: &GuestOptions,
     ) -> Result<(), MachineError> {
-        self.begin("attach medium")?;
+        self.begin(Step::AttachMedium)?;
         self.attach_medium(request).await?;
         if self
             .read_vm(&request.machine_urn)

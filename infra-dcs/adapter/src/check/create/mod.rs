@@ -15,6 +15,7 @@ use dcs_proto::{
     error::Reason,
     v1::{self, TaskState, machine_service_server::MachineService},
 };
+use formats::trial::{Failure, Step};
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::JoinHandle,
@@ -58,9 +59,25 @@ const TASK_LIMIT: Duration = Duration::from_secs(2 * 3600);
 /// Pause between two reads of the VM, and between two tries of a step.
 const POLL: Duration = Duration::from_secs(1);
 
+/// How a trial has ended.
+#[derive(Default)]
+pub struct Ended {
+    /// The profile of the site if all steps have worked, or if the site needs a share.
+    pub profile: Option<Profile>,
+    /// The first step that has failed.
+    pub failure: Option<Failure>,
+    /// The steps that have had a warning.
+    pub(super) warnings: Vec<Step>,
+    /// Whether the trial was interrupted, has lost the site, or may have left something there.
+    pub(super) must_stop: bool,
+    /// The datastore of the VM template's system disk.
+    pub(super) template_datastore_urn: String,
+    /// A datastore that takes uploads, if the selected one does not.
+    pub(super) iso_datastore: Option<String>,
+}
+
 /// Creates a VM from a template, starts it with a boot medium and volumes, and deletes them.
-/// Reports each step when it ends. Returns the profile of the site if all steps worked, or if the
-/// site needs a share.
+/// Reports each step when it ends.
 ///
 /// SIGINT, SIGTERM and SIGHUP end the check after the current step. Also then, everything is
 /// deleted.
@@ -69,51 +86,29 @@ pub async fn run(
     request: v1::OpenSessionRequest,
     options: &TrialOptions,
     report: impl FnMut(Finding),
-) -> Option<Profile> {
+) -> Ended {
     let mut trial = Trial {
         service,
         session: String::new(),
         ends: Box::pin(tokio_stream::empty()),
         interrupted: tokio::spawn(interruption()),
-        subject: "VM template",
+        step: Step::Template,
         since: Instant::now(),
+        cure: None,
         is_started: false,
         vm_urn: None,
+        iso_datastore_urn: None,
+        ended: Ended::default(),
         report,
     };
-    let plan = match trial.plan(request, options).await {
-        Ok(plan) => plan,
-        Err(error) => {
-            trial.fail(&error);
-            return None;
-        }
-    };
-    if options.clean_up {
-        return None;
+    match trial.plan(request, options).await {
+        Ok(_) if options.clean_up => {}
+        Ok(plan) => trial.create_and_remove(&plan, options).await,
+        Err(error) => trial.fail(error),
     }
-    trial.is_started = true;
-    let created = trial.create(&plan, &options.guest).await;
-    let mut not_tried = plan::not_tried(options);
-    if let Err(error) = &created {
-        trial.fail(error);
-        not_tried.insert(0, "the steps after the failed one");
-    }
-    let is_lost = created
-        .as_ref()
-        .is_err_and(|error| error.reason == Reason::OutcomeUnknown);
-    if let Err(error) = trial.remove(&plan, is_lost).await {
-        let message =
-            format!("{error}; delete VM {NAME}, volumes {NAME}-* and file {MEDIA} at the site");
-        trial.fail(&MachineError { message, ..error });
-    }
-    for step in not_tried {
-        (trial.report)(Finding::new(Severity::Ok, NOT_TRIED, step));
-    }
+    trial.ended.must_stop |= trial.interrupted.is_finished();
     trial.interrupted.abort();
-    trial
-        .profile()
-        .await
-        .filter(|profile| created.is_ok() || profile.unsupported.contains(&Feature::Uploads))
+    trial.ended
 }
 
 async fn interruption() {
@@ -136,13 +131,18 @@ struct Trial<'a, R> {
     /// Tasks of the session that have ended.
     ends: <Service as MachineService>::WatchTasksStream,
     interrupted: JoinHandle<()>,
-    /// Name and start of the current step.
-    subject: &'static str,
+    /// The current step, and its start.
+    step: Step,
     since: Instant,
+    /// What a user of this command can do about the failure of the current step.
+    cure: Option<String>,
     /// Whether this check has created anything.
     is_started: bool,
     /// The VM that it has cloned. A search does not find it if the site drops its mark.
     vm_urn: Option<String>,
+    /// The datastore of `--iso-datastore`.
+    iso_datastore_urn: Option<String>,
+    ended: Ended,
     report: R,
 }
 
@@ -167,8 +167,34 @@ fn owner() -> v1::Owner {
 }
 
 impl<R: FnMut(Finding)> Trial<'_, R> {
-    fn begin(&mut self, subject: &'static str) -> Result<(), MachineError> {
-        self.subject = subject;
+    async fn create_and_remove(&mut self, plan: &v1::CreateMachineRequest, options: &TrialOptions) {
+        self.is_started = true;
+        let failure = self.create(plan, &options.guest).await.err();
+        let has_passed = failure.is_none();
+        let is_lost = failure
+            .as_ref()
+            .is_some_and(|error| error.reason == Reason::OutcomeUnknown);
+        let mut not_tried = plan::not_tried(options);
+        if let Some(error) = failure {
+            self.fail(error);
+            not_tried.insert(0, "the steps after the failed one");
+        }
+        if let Err(error) = self.remove(plan, is_lost).await {
+            let message =
+                format!("{error}; delete VM {NAME}, volumes {NAME}-* and file {MEDIA} at the site");
+            self.fail(MachineError { message, ..error });
+            self.ended.must_stop = true;
+        }
+        for step in not_tried {
+            (self.report)(Finding::new(Severity::Ok, NOT_TRIED, step));
+        }
+        let profile = self.profile().await;
+        self.ended.profile =
+            profile.filter(|profile| has_passed || profile.unsupported.contains(&Feature::Uploads));
+    }
+
+    fn begin(&mut self, step: Step) -> Result<(), MachineError> {
+        self.step = step;
         self.since = Instant::now();
         self.check_interruption()
     }
@@ -185,17 +211,26 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
 
     fn end(&mut self, detail: &str) {
         let message = format!("{:.1} s{detail}", self.since.elapsed().as_secs_f64());
-        (self.report)(Finding::new(Severity::Ok, self.subject, message));
+        (self.report)(Finding::new(Severity::Ok, self.step.name(), message));
     }
 
     fn warn(&mut self, message: String) {
-        (self.report)(Finding::new(Severity::Warning, self.subject, message));
+        self.ended.warnings.push(self.step);
+        (self.report)(Finding::new(Severity::Warning, self.step.name(), message));
     }
 
-    fn fail(&mut self, error: &MachineError) {
+    fn fail(&mut self, mut error: MachineError) {
+        self.ended.must_stop |= error.affects_all_calls() || error.reason == Reason::OutcomeUnknown;
+        self.ended.failure.get_or_insert(Failure {
+            step: self.step,
+            answer: error.to_string(),
+        });
+        if let Some(cure) = self.cure.take() {
+            error.message = format!("{}; {cure}", error.message.trim_end_matches('.'));
+        }
         (self.report)(Finding::new(
             Severity::Problem,
-            self.subject,
+            self.step.name(),
             error.to_string(),
         ));
     }

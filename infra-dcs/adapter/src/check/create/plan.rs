@@ -5,6 +5,7 @@ use dcs_proto::{
     MachineError,
     v1::{self, machine_service_server::MachineService},
 };
+use formats::trial::Step;
 use tonic::Request;
 
 use super::{Finding, NAME, Severity, Trial, TrialOptions, owner, seen};
@@ -20,7 +21,7 @@ const MEMORY_MIB: u64 = 8192;
 const DISKS_GIB: [u64; 4] = [0, 100, 100, 10];
 
 /// How the space of a disk is allocated.
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Provisioning {
     /// Allocated when the guest writes to it
     Thin,
@@ -162,7 +163,16 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             .template
             .unwrap_or_default();
 
-        self.begin("resolve names")?;
+        self.ended
+            .template_datastore_urn
+            .clone_from(&template.system_datastore_urn);
+
+        self.begin(Step::ResolveNames)?;
+        if let Some(name) = &options.iso_datastore {
+            let all = inventory::datastores(&site, &[]).await?;
+            let found = inventory::select("--iso-datastore", Some(name), all, |found| &found.name)?;
+            self.iso_datastore_urn = Some(found.urn);
+        }
         let mut disks = disks(options);
         wanted.folder = options.folder.clone().map(named);
         wanted.networks = Vec::from_iter(network(&site, options, &template.urn).await?);
@@ -196,7 +206,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
                 .collect(),
             boot_media_path: String::new(),
         };
-        self.begin("find VM")?;
+        self.begin(Step::FindVm)?;
         self.remove(&plan, false).await?;
         if options.clean_up {
             return Ok(plan);
@@ -207,7 +217,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
              disks, which can take minutes; it is deleted in any case",
             template.name
         );
-        (self.report)(Finding::new(Severity::Ok, "VM template", message));
+        (self.report)(Finding::new(Severity::Ok, Step::Template.name(), message));
         Ok(plan)
     }
 

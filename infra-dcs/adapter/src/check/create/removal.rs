@@ -7,10 +7,11 @@ use dcs_proto::{
     error::Reason,
     v1::{self, PowerState, machine_service_server::MachineService},
 };
+use formats::trial::Step;
 use tokio::time::Instant;
 use tonic::Request;
 
-use super::{COLD_VOLUME, Finding, HOT_VOLUME, MEDIA, NAME, Trial, datastore, owner, seen};
+use super::{COLD_VOLUME, Finding, HOT_VOLUME, MEDIA, NAME, Trial, owner, seen};
 
 /// Time for which the deletion is retried. A clone whose response was lost appears at the site
 /// within this time.
@@ -37,7 +38,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         while let Err(error) = self
             .remove_volumes()
             .await
-            .and(self.remove_medium(datastore(plan)).await)
+            .and(self.remove_medium(self.media_datastore(plan)).await)
         {
             if begun.elapsed() > REMOVAL_LIMIT || !is_temporary(&error) {
                 return Err(error);
@@ -55,7 +56,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         let machines = self.vms().await?;
         for vm in &machines {
             if vm.state() != PowerState::Stopped {
-                self.subject = "stop VM";
+                self.step = Step::StopVm;
                 self.since = Instant::now();
                 let session = session.clone();
                 let urn = vm.urn.clone();
@@ -76,12 +77,12 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
                 .iter()
                 .filter(|disk| volumes.contains(&&*disk.name))
             {
-                self.subject = "detach volume";
+                self.step = Step::DetachVolume;
                 self.since = Instant::now();
                 self.detach_volume(&vm.urn, &disk.volume_urn).await?;
                 self.end(detail);
             }
-            self.subject = "delete VM";
+            self.step = Step::DeleteVm;
             self.since = Instant::now();
             let session = session.clone();
             let urn = vm.urn.clone();
@@ -137,7 +138,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
 
     async fn remove_volumes(&mut self) -> Result<(), MachineError> {
         for v1::Volume { urn, name, .. } in self.volumes().await? {
-            self.subject = "delete volume";
+            self.step = Step::DeleteVolume;
             self.since = Instant::now();
             let session = self.session.clone();
             let request = v1::DeleteVolumeRequest {
@@ -167,10 +168,10 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         datastore_urn: String,
     ) -> Result<(), MachineError> {
         // Before the start, this call makes room for the new medium.
-        self.subject = if self.is_started {
-            "delete medium"
+        self.step = if self.is_started {
+            Step::DeleteMedium
         } else {
-            "store medium"
+            Step::StoreMedium
         };
         self.since = Instant::now();
         let session = self.session.clone();

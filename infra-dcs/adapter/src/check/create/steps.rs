@@ -7,11 +7,11 @@ use dcs_proto::{
     MachineError,
     v1::{self, PowerState, machine_service_server::MachineService},
 };
+use formats::trial::Step;
 use tonic::Request;
 
 use super::{
-    COLD_VOLUME, Finding, GuestOptions, HOT_VOLUME, POLL, Trial, datastore, owner, seen,
-    without_effect,
+    COLD_VOLUME, Finding, GuestOptions, HOT_VOLUME, POLL, Trial, owner, seen, without_effect,
 };
 
 /// Time within which a VM must show the result of a task that has ended, as for the controller.
@@ -35,7 +35,9 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
                 "persistent disks may not work on this datastore: {error}"
             )),
         }
-        let path = self.store_medium(datastore(plan), guest, &vm).await?;
+        let path = self
+            .store_medium(self.media_datastore(plan), guest, &vm)
+            .await?;
         self.boot_with_medium(&vm.urn, &path, guest).await?;
         match self.add_volume(plan, &vm.urn, HOT_VOLUME).await {
             Ok(()) => self.end(", while the VM is running"),
@@ -44,7 +46,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             )),
         }
         self.change_volume_of_running_vm(&vm.urn).await?;
-        self.begin("detach medium")?;
+        self.begin(Step::DetachMedium)?;
         match self.detach_medium(&vm.urn).await {
             Ok(()) => self.end(""),
             Err(error) => self.warn(format!(
@@ -58,7 +60,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         &mut self,
         plan: &v1::CreateMachineRequest,
     ) -> Result<v1::Machine, MachineError> {
-        self.begin("clone VM")?;
+        self.begin(Step::CloneVm)?;
         let started = self
             .service
             .create_machine(Request::new(plan.clone()))
@@ -85,7 +87,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         plan: &v1::CreateMachineRequest,
         vm: &v1::Machine,
     ) -> Result<(), MachineError> {
-        self.begin("find VM")?;
+        self.begin(Step::FindVm)?;
         let request = v1::FindMachinesRequest {
             session: self.session.clone(),
             attempt: plan.attempt.clone(),
@@ -105,7 +107,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
     }
 
     async fn grow_system_disk(&mut self, vm: &v1::Machine) -> Result<(), MachineError> {
-        self.begin("grow disk")?;
+        self.begin(Step::GrowDisk)?;
         let Some(disk) = vm.disks.first() else {
             return Ok(());
         };
@@ -145,7 +147,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         if plan.folder_urn.is_empty() {
             return Ok(());
         }
-        self.begin("move to folder")?;
+        self.begin(Step::MoveToFolder)?;
         let Some(folder) = &vm.folder_urn else {
             self.end(", skipped: the site does not report the folder of a VM");
             return Ok(());

@@ -5,6 +5,7 @@ use dcs_proto::{
     error::Reason,
     v1::{self, machine_service_server::MachineService},
 };
+use formats::trial::Step;
 use tonic::Request;
 
 use super::{COLD_VOLUME, Finding, Trial, TrialVolume, datastore, owner, without_effect};
@@ -20,7 +21,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         vm: &str,
         TrialVolume { name, sequence }: TrialVolume,
     ) -> Result<(), MachineError> {
-        self.begin("create volume")?;
+        self.begin(Step::CreateVolume)?;
         let request = v1::CreateVolumeRequest {
             session: self.session.clone(),
             owner: Some(owner()),
@@ -48,7 +49,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             self.end(", without its mark: the site does not store custom properties");
         }
 
-        self.begin("attach volume")?;
+        self.begin(Step::AttachVolume)?;
         let session = self.session.clone();
         let machine_urn = vm.to_owned();
         let volume_urn = volume.urn.clone();
@@ -82,7 +83,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         &mut self,
         vm: &str,
     ) -> Result<(), MachineError> {
-        self.begin("expand volume")?;
+        self.begin(Step::ExpandVolume)?;
         let name = COLD_VOLUME.name;
         let disks = self.read_vm(vm).await?.disks;
         let Some(volume) = disks.iter().find(|disk| disk.name == name) else {
@@ -101,7 +102,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             )),
         }
 
-        self.begin("detach volume")?;
+        self.begin(Step::DetachVolume)?;
         let detached = self.detach_volume(vm, &volume.volume_urn).await;
         let is_attached = self
             .read_vm(vm)

@@ -1,5 +1,5 @@
-//! `basalt-dcs-adapter check --create --record`: saves the calls of a check in a form that can be
-//! passed on, so that the simulator can be compared with a real site.
+//! The flag `--record`: saves the calls of a command in a form that can be passed on, so that the
+//! simulator can be compared with a real site.
 
 mod redact;
 
@@ -8,14 +8,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dcs_proto::{MachineError, v1::OpenSessionRequest};
+use clap::Args;
 use serde::{Deserialize, Serialize};
 
 pub use self::redact::{is_constant, is_id};
 pub use crate::vrm::Exchange;
-use crate::{session::Sessions, vrm::Recorder};
+use crate::{error::Error, session::Sessions, vrm::Recorder};
 
-/// The calls of a check, without secrets, and with names and addresses replaced.
+/// The calls of a command, without secrets, and with names and addresses replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Record {
@@ -49,15 +49,50 @@ impl Record {
     }
 }
 
+/// The flag with which a command saves its calls.
+#[derive(Args)]
+pub struct Destination {
+    /// When the command ends, save its requests to the site and the responses in this directory,
+    /// without secrets, and with names and addresses replaced. `basalt-dcs-simulator compare` reads
+    /// them
+    #[arg(long = "record", value_name = "DIR")]
+    directory: Option<PathBuf>,
+}
+
+impl Destination {
+    /// Starts a recording if the flag is set. A directory that cannot be written must show before
+    /// the site is changed.
+    pub(crate) fn start(&self, sessions: &Sessions) -> Result<Option<(&Path, Recording)>, String> {
+        let Some(directory) = &self.directory else {
+            return Ok(None);
+        };
+        Record::default().save(directory)?;
+        Ok(Some((directory, Recording::start(sessions))))
+    }
+
+    /// Runs a command, and saves its calls however it ends.
+    pub(crate) async fn around(
+        &self,
+        sessions: Sessions,
+        command: impl AsyncFnOnce(Sessions) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let recording = self.start(&sessions).map_err(Error::Input)?;
+        let ended = command(sessions).await;
+        let saved = recording.map_or(Ok(()), |(directory, recording)| {
+            recording.finish().save(directory)
+        });
+        ended.and(saved.map_err(Error::Input))
+    }
+}
+
 /// A record that is being made.
 pub struct Recording(Recorder);
 
 impl Recording {
-    /// Records the calls of all sessions that are opened with the account of a request.
-    pub fn start(sessions: &Sessions, request: &OpenSessionRequest) -> Result<Self, MachineError> {
-        let recorder = sessions.client(request)?.recorder().clone();
-        recorder.start();
-        Ok(Self(recorder))
+    /// Records the calls of all sessions.
+    pub fn start(sessions: &Sessions) -> Self {
+        sessions.recorder.start();
+        Self(sessions.recorder.clone())
     }
 
     /// Returns the record.

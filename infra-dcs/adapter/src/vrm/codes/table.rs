@@ -400,14 +400,7 @@ const TABLE: &[Group] = &[
         reaction: Correct,
         reason: Invalid,
         rows: &[
-            row(
-                &[
-                    "10000001", "10000012", "10000013", "10000016", "10000018", "10400002",
-                    "11400000",
-                ],
-                "A parameter is invalid.",
-                REPORT,
-            ),
+            row(super::BAD_PARAMETER, "A parameter is invalid.", REPORT),
             row(
                 &["10110001"],
                 "The object has too many custom properties.",
@@ -594,6 +587,11 @@ const TABLE: &[Group] = &[
                 "The site demands a new password, as it can of a new user.",
                 "Turn off the policy that demands a new password at the first login, then create \
                  the user again.",
+            ),
+            row(
+                &["10100380"],
+                "The user does not have the type for other systems.",
+                "Create a user of the type \"interface interconnection\". A user of the portal cannot log in to the API.",
             ),
             row(&["10100353"], "The user is not activated.", USER),
             row(
