@@ -419,6 +419,26 @@ spec:
             description: Hosts, domains and ranges that nodes reach directly.
             maxItems: 100
             items: {type: string, pattern: '^[-.:/*\w]+$'}
+  - name: flannel
+    required: false
+    schema:
+      openAPIV3Schema:
+        type: object
+        description: The VXLAN tunnel of the add-on flannel, for a network that drops its packets. A group cannot override it.
+        properties:
+          port:
+            type: integer
+            minimum: 1
+            maximum: 65535
+            description: UDP port. Without it, the port is 8472. During a change, pods on old and new machines cannot reach each other.
+          mtu:
+            type: integer
+            minimum: 1280
+            maximum: 9000
+            description: Size of the largest packet that passes between nodes. Pods get 50 bytes less. Without it, the NIC's MTU applies.
+          checksumOffload:
+            type: boolean
+            description: With false, nodes compute the checksums in the tunnel themselves, and do not leave them to the NIC.
   - name: podSecurity
     required: false
     schema:
@@ -703,7 +723,18 @@ spec:
             - path: /etc/cni/net.d/flannel-network
               permissions: "0644"
               content: |
-                {"Network": {{ dig "cluster" "network" "pods" list .builtin | first | toJson }}, "Backend": {"Type": "vxlan"} }
+                {"Network": {{ dig "cluster" "network" "pods" list .builtin | first | toJson }}, "Backend": {"Type": "vxlan"
+                {{- with dig "flannel" "port" 0 . }}, "Port": {{ int . }}{{ end }}
+                {{- with dig "flannel" "mtu" 0 . }}, "MTU": {{ int . }}{{ end }}} }
+            {{- if not (dig "flannel" "checksumOffload" true .) }}
+            - path: /etc/systemd/network/10-basalt-flannel.link
+              permissions: "0644"
+              content: |
+                [Match]
+                OriginalName=flannel.1
+                [Link]
+                TransmitChecksumOffload=false
+            {{- end }}
             {{- with $registry := .registry }}
             {{- $url := ternary .name (print "https://" .name) (contains "://" .name) | trimSuffix "/" | urlParse }}
             {{- /* An image that is named after this registry already has the whole path. */}}
@@ -854,7 +885,18 @@ spec:
             - path: /etc/cni/net.d/flannel-network
               permissions: "0644"
               content: |
-                {"Network": {{ dig "cluster" "network" "pods" list .builtin | first | toJson }}, "Backend": {"Type": "vxlan"} }
+                {"Network": {{ dig "cluster" "network" "pods" list .builtin | first | toJson }}, "Backend": {"Type": "vxlan"
+                {{- with dig "flannel" "port" 0 . }}, "Port": {{ int . }}{{ end }}
+                {{- with dig "flannel" "mtu" 0 . }}, "MTU": {{ int . }}{{ end }}} }
+            {{- if not (dig "flannel" "checksumOffload" true .) }}
+            - path: /etc/systemd/network/10-basalt-flannel.link
+              permissions: "0644"
+              content: |
+                [Match]
+                OriginalName=flannel.1
+                [Link]
+                TransmitChecksumOffload=false
+            {{- end }}
             {{- with $registry := .registry }}
             {{- $url := ternary .name (print "https://" .name) (contains "://" .name) | trimSuffix "/" | urlParse }}
             {{- /* An image that is named after this registry already has the whole path. */}}

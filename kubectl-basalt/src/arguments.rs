@@ -409,6 +409,10 @@ pub struct Doctor {
     /// Secrets, and try port 2379 of the control plane machines
     #[arg(long)]
     pub network: bool,
+    /// Send large packets and DNS queries between nodes of each cluster. Uses their kubeconfig
+    /// Secrets to run up to six pods in kube-system, and deletes these again
+    #[arg(long)]
+    pub pod_network: bool,
     #[command(flatten)]
     pub scope: Scope,
 }

@@ -1,5 +1,5 @@
 //! `kubectl basalt`: reads objects of a management cluster and prints why they are not moving. Only
-//! the commands for namespaces, backups, restores and rotations write.
+//! the commands for namespaces, backups, restores and rotations write, and `doctor --pod-network`.
 
 #![forbid(unsafe_code)]
 
@@ -162,6 +162,9 @@ async fn doctor(connection: &Target, options: &Doctor) -> Result<u8> {
         let members = workload::members(client, &objects).await;
         facts.members = Some(members.found);
         facts.unreadable.extend(members.unreadable);
+    }
+    if options.pod_network {
+        facts.pod_networks = Some(workload::pod_networks(client, &objects).await);
     }
     let diagnosis = Diagnosis::new(&objects, &facts);
     match options.scope.output {

@@ -1,4 +1,4 @@
-//! Connects to workload clusters for `doctor --network`.
+//! Connects to workload clusters for `doctor --network` and `--pod-network`.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -12,10 +12,14 @@ use kube::{
 };
 use kubectl_basalt::{
     access::{
-        client,
+        client, pod_network,
         read::{PARALLEL, Partial},
     },
-    doctor::etcd::{CLIENT_PORT, Members, clusters_with_members},
+    cluster::ClusterView,
+    doctor::{
+        etcd::{CLIENT_PORT, Members, clusters_with_members},
+        pod_network::Survey,
+    },
     object::{ObjectReference, Objects},
 };
 use tokio::{net::TcpStream, time::timeout};
@@ -55,6 +59,34 @@ pub async fn members(
     }
 }
 
+/// Tries the pod network of each Cluster that has an API server.
+pub async fn pod_networks(
+    management: &Client,
+    objects: &Objects,
+) -> BTreeMap<ObjectReference, Survey> {
+    let clusters = objects
+        .of_kind("Cluster")
+        .filter(|cluster| ClusterView::new(objects, cluster).is_initialized())
+        .map(ObjectReference::of);
+    let surveys = stream::iter(clusters).map(async |cluster| {
+        eprintln!("Running pods in {}/{} …", cluster.namespace, cluster.name);
+        let survey = match client_of(management, &cluster).await {
+            Ok(client) => pod_network::survey(&client).await,
+            Err(error) => Survey::unknown(&error),
+        };
+        (cluster, survey)
+    });
+    surveys.buffered(PARALLEL).collect().await
+}
+
+async fn client_of(management: &Client, cluster: &ObjectReference) -> Result<Client> {
+    let name = format!("{}-kubeconfig", cluster.name);
+    let secret = Api::<Secret>::namespaced(management.clone(), &cluster.namespace)
+        .get(&name)
+        .await?;
+    connect(&name, &secret).await
+}
+
 async fn unreachable(addresses: Vec<IpAddr>) -> Vec<IpAddr> {
     let tries = addresses.into_iter().map(async |address| {
         let connected = timeout(TIMEOUT, TcpStream::connect((address, CLIENT_PORT))).await;
@@ -67,12 +99,7 @@ async fn images(
     management: &Client,
     cluster: &ObjectReference,
 ) -> Result<BTreeMap<String, String>> {
-    let name = format!("{}-kubeconfig", cluster.name);
-    let secret = Api::<Secret>::namespaced(management.clone(), &cluster.namespace)
-        .get(&name)
-        .await?;
-    let client = connect(&name, &secret).await?;
-    let pods = Api::<Pod>::namespaced(client, "kube-system");
+    let pods = Api::<Pod>::namespaced(client_of(management, cluster).await?, "kube-system");
     let of_etcd = ListParams::default().labels("component=etcd");
     let pods = timeout(TIMEOUT, pods.list(&of_etcd))
         .await

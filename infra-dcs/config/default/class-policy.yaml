@@ -39,13 +39,14 @@ spec:
       '/etc/kubernetes/patches/kubeletconfiguration+merge.yaml',
       '/etc/kubernetes/patches/kubeletconfiguration-hardening+merge.yaml', '/etc/kubernetes/pki/oidc-ca.crt',
       '/etc/kubernetes/policies/admission.yaml', '/etc/kubernetes/policies/audit.yaml',
-      '/etc/systemd/system/containerd.service.d/proxy.conf']
+      '/etc/systemd/network/10-basalt-flannel.link', '/etc/systemd/system/containerd.service.d/proxy.conf']
   - name: members
     expression: variables.topology.?controlPlane.?replicas.orValue(1)
   - name: neverOverridden
     expression: >-
       ['certSANs', 'controlPlaneArguments', 'controlPlaneEndpoint', 'controlPlaneHA', 'controlPlaneMaxSurge',
-      'credentialsSecret', 'failureDomains', 'identity', 'kubeProxy', 'oidc', 'podSecurity', 'serviceAddresses', 'volumes']
+      'credentialsSecret', 'failureDomains', 'flannel', 'identity', 'kubeProxy', 'oidc', 'podSecurity', 'serviceAddresses',
+      'volumes']
   validations:
   # Cluster API does not let a version be lowered again.
   - expression: >-

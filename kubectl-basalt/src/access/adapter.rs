@@ -15,6 +15,8 @@ use tokio::{
     time::timeout,
 };
 
+use super::pods::is_ready;
+
 /// Time limit for a command at one site. The adapter limits its calls per second.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
 /// Label of everything that belongs to the provider.
@@ -178,13 +180,4 @@ impl Adapter {
             problem: problem.unwrap_or_else(|| "the connection to the Pod was closed".to_owned()),
         })
     }
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod
-        .status
-        .iter()
-        .flat_map(|status| status.conditions.iter().flatten());
-    let mut ready = conditions.filter(|condition| condition.type_ == "Ready");
-    pod.metadata.deletion_timestamp.is_none() && ready.any(|condition| condition.status == "True")
 }

@@ -6,6 +6,8 @@ pub mod client;
 pub mod expiry;
 pub mod files;
 pub mod outage;
+pub mod pod_network;
+mod pods;
 pub mod push;
 pub mod read;
 pub mod sites;

@@ -64,6 +64,10 @@ pub fn machine_settings(group: &Group) -> Map<String, Value> {
             }
         }
     }
+    // The class renders the same for this value as for none.
+    if let Some(Value::Object(fields)) = settings.get_mut("flannel") {
+        fields.retain(|field, value| field != "checksumOffload" || *value != true);
+    }
     remove_empty(&mut settings);
     settings
 }

@@ -4,6 +4,7 @@ mod clusters;
 pub mod etcd;
 mod installation;
 mod keepalived;
+pub mod pod_network;
 mod pools;
 mod silence;
 pub mod sites;
@@ -19,7 +20,7 @@ use kube::{ResourceExt, core::DynamicObject};
 use serde::Serialize;
 
 pub use self::clusters::required_secrets;
-use self::{etcd::Members, sites::Sites};
+use self::{etcd::Members, pod_network::Survey, sites::Sites};
 use crate::{
     cluster::ClusterView,
     object::{ListError, ObjectReference, Objects},
@@ -40,6 +41,8 @@ pub struct Facts {
     pub sites: Option<Sites>,
     /// Members of etcd by Cluster.
     pub members: Option<BTreeMap<ObjectReference, Members>>,
+    /// What pods have found, by Cluster.
+    pub pod_networks: Option<BTreeMap<ObjectReference, Survey>>,
     /// Kinds that could not be listed. The checks that need them are skipped.
     pub list_errors: Vec<ListError>,
     /// The same for kinds that only add checks. The result counts as complete without them.
@@ -89,6 +92,7 @@ impl Diagnosis {
         let mut outcomes = check_installation(objects, facts);
         outcomes.extend(check_clusters(objects, facts));
         outcomes.extend(check_changes(objects));
+        outcomes.push(check_pod_networks(objects, facts));
         outcomes.extend(check_sites(facts.sites.as_ref()));
         let ids: Vec<_> = outcomes
             .iter()
@@ -460,6 +464,22 @@ fn check_backups<'a>(objects: &Objects, views: &[ClusterView<'a>], now: Timestam
             )),
         )
     }
+}
+
+fn check_pod_networks<'a>(objects: &'a Objects, facts: &Facts) -> Outcome<'a> {
+    const ID: &str = "pod-network";
+    let Some(surveys) = &facts.pod_networks else {
+        return Outcome::of(ID, skip("use --pod-network to send packets between pods"));
+    };
+    let views: Vec<_> = objects
+        .of_kind("Cluster")
+        .map(|cluster| ClusterView::new(objects, cluster))
+        .collect();
+    check_each(ID, &views, &|view| {
+        pod_network::finding(surveys.get(&ObjectReference::of(view.object))?)
+    })
+    .needs(&["clusters"])
+    .otherwise("large packets and DNS queries pass between pods on different nodes")
 }
 
 fn check_sites<'a>(sites: Option<&Sites>) -> Vec<Outcome<'a>> {

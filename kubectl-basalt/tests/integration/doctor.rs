@@ -184,6 +184,7 @@ fn facts() -> Facts {
             ..Sites::default()
         }),
         members: Some(BTreeMap::new()),
+        pod_networks: Some(BTreeMap::new()),
         list_errors: Vec::new(),
         missing_details: Vec::new(),
         unreadable: Vec::new(),

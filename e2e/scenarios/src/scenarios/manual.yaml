@@ -13,6 +13,8 @@
   skip: The commands need real nodes. The scenarios of the installer run them.
 - page: docs/rescue.md
   skip: The commands need real nodes. The scenarios of the installer run them.
+- page: docs/networking.md
+  skip: The command needs real nodes. The installer's scenario at a site that refuses every guess runs it.
 - page: docs/install.md
   skip: >-
     The scenario "a cluster manages itself with released images" installs a release with clusterctl. The other commands

@@ -32,6 +32,9 @@
       ca: &ca "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n"
   shows: ['https://127.0.0.1:5000/v2/cache\"', certs.d/127.0.0.1:5000/hosts.toml, '10.201.0.0/16\"']
 - {variables: {proxy: {url: "http://127.0.0.1:3128", except: [.example.com]}}, shows: ["10.96.0.0/12,.example.com"]}
+- {variables: {flannel: {checksumOffload: true}}}
+- variables: {flannel: {port: 4789, mtu: 1400, checksumOffload: false}}
+  shows: ['\"vxlan\", \"Port\": 4789, \"MTU\": 1400} }', TransmitChecksumOffload=false]
 - {variables: {podSecurity: privileged}, cluster: {metadata: {labels: {owner: a}}}}
 - {variables: {podSecurity: baseline}, shows: ["enforce: baseline"]}
 - {variables: {oidc: {issuer: "https://127.0.0.1:9", ca: *ca}}, shows: [oidc-ca-file, "https://127.0.0.1:9"]}

@@ -36,7 +36,18 @@ files:
 - path: /etc/cni/net.d/flannel-network
   permissions: "0644"
   content: |
-    {"Network": {{ dig "cluster" "network" "pods" list .builtin | first | toJson }}, "Backend": {"Type": "vxlan"} }
+    {"Network": {{ dig "cluster" "network" "pods" list .builtin | first | toJson }}, "Backend": {"Type": "vxlan"
+    {{- with dig "flannel" "port" 0 . }}, "Port": {{ int . }}{{ end }}
+    {{- with dig "flannel" "mtu" 0 . }}, "MTU": {{ int . }}{{ end }}} }
+{{- if not (dig "flannel" "checksumOffload" true .) }}
+- path: /etc/systemd/network/10-basalt-flannel.link
+  permissions: "0644"
+  content: |
+    [Match]
+    OriginalName=flannel.1
+    [Link]
+    TransmitChecksumOffload=false
+{{- end }}
 {{- with $registry := .registry }}
 {{- $url := ternary .name (print "https://" .name) (contains "://" .name) | trimSuffix "/" | urlParse }}
 {{- /* An image that is named after this registry already has the whole path. */}}

@@ -315,6 +315,26 @@
           description: Hosts, domains and ranges that nodes reach directly.
           maxItems: 100
           items: {type: string, pattern: '^[-.:/*\w]+$'}
+- name: flannel
+  required: false
+  schema:
+    openAPIV3Schema:
+      type: object
+      description: The VXLAN tunnel of the add-on flannel, for a network that drops its packets. A group cannot override it.
+      properties:
+        port:
+          type: integer
+          minimum: 1
+          maximum: 65535
+          description: UDP port. Without it, the port is 8472. During a change, pods on old and new machines cannot reach each other.
+        mtu:
+          type: integer
+          minimum: 1280
+          maximum: 9000
+          description: Size of the largest packet that passes between nodes. Pods get 50 bytes less. Without it, the NIC's MTU applies.
+        checksumOffload:
+          type: boolean
+          description: With false, nodes compute the checksums in the tunnel themselves, and do not leave them to the NIC.
 - name: podSecurity
   required: false
   schema:
