@@ -14,9 +14,11 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{installation::Installation, logins::Login};
+use crate::{installation::Installation, logins::Login, media};
 
 pub const PROGRAM: &str = "basalt-dcs-adapter";
+/// The file that the adapter writes to the directory of `--record`.
+pub const RECORD_FILE: &str = "record.json";
 
 /// The adapter with the login of the site.
 #[derive(Clone)]
@@ -39,6 +41,21 @@ impl<'a> Adapter<'a> {
             installation,
             secret,
         }
+    }
+
+    /// Adds what the hosts need to read the share through CIFS.
+    pub fn with_cifs(mut self, login: Option<&Login>) -> Self {
+        if let Some(login) = login {
+            media::add_login(&mut self.secret, login);
+        }
+        self
+    }
+
+    /// Runs `inventory` or `check`, and records its calls.
+    pub async fn examine<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
+        let mut command = command(self.installation);
+        command.args([name, "--output=json", &record_flag(self.installation, name)]);
+        json(&mut command, &sites::as_input(&self.secret)?).await
     }
 
     /// Runs a command that only reads. `objects` precede the Secret in its input.
@@ -80,6 +97,11 @@ pub fn command(installation: &Installation) -> Command {
     adapter
 }
 
+/// Returns the flag with which a command of the adapter adds its calls to the report.
+pub fn record_flag(installation: &Installation, name: &str) -> String {
+    process::path_flag("record", installation.folder.records().join(name))
+}
+
 /// Returns the output of a program that also prints JSON if its exit code reports findings.
 pub async fn json<T: DeserializeOwned>(program: &mut Command, input: &[u8]) -> Result<T> {
     let child = process::spawn_piped(program, input).await?;
@@ -97,4 +119,12 @@ fn problem(output: &std::process::Output) -> String {
         "" => format!("the program has ended with {}", output.status),
         message => message.to_owned(),
     }
+}
+
+/// Returns the flags that have a value.
+pub fn flags(values: &[(&str, Option<&str>)]) -> Vec<String> {
+    values
+        .iter()
+        .filter_map(|(name, value)| Some(format!("--{name}={}", (*value)?)))
+        .collect()
 }

@@ -11,7 +11,8 @@ use kubectl_basalt::new;
 /// internet access.
 ///
 /// They ask for the passwords that they need, unless `BASALT_SITE_PASSWORD`,
-/// `BASALT_PUSH_PASSWORD`, `BASALT_PULL_PASSWORD` and `BASALT_S3_SECRET_KEY` have them.
+/// `BASALT_CIFS_PASSWORD`, `BASALT_PUSH_PASSWORD`, `BASALT_PULL_PASSWORD` and
+/// `BASALT_S3_SECRET_KEY` have them.
 #[derive(Parser)]
 #[command(name = "basalt-install", version, disable_help_subcommand = true)]
 #[command(after_help = "The bundle has the manual. Begin with docs/first-cluster.md.")]
@@ -110,6 +111,12 @@ pub struct Init {
     /// Directory in which this computer has mounted that share
     #[arg(long, value_name = "DIR")]
     pub share_directory: Option<String>,
+    /// The same share through CIFS. Huawei documents only this protocol for bootstrap ISOs
+    #[arg(long, value_name = "//HOST/SHARE")]
+    pub cifs_share: Option<String>,
+    /// User with whom the hosts of the site read it [default: no login]
+    #[arg(long, value_name = "NAME", requires = "cifs_share")]
+    pub cifs_user: Option<String>,
     /// User who pushes images to the registry [default: no login]
     #[arg(long, value_name = "NAME")]
     pub push_user: Option<String>,

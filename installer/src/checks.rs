@@ -176,10 +176,10 @@ impl<'a> Checks<'a> {
     /// Fails if the site cannot be read. A refused password costs one login.
     async fn site(&mut self, adapter: &Adapter<'_>) -> Result<()> {
         self.inventory = adapter
-            .read("inventory", &[])
+            .examine("inventory")
             .await
             .with_context(|| format!("check the password, and site in {SITE_FILE}"))?;
-        let check: SiteCheck = adapter.read("check", &[]).await?;
+        let check: SiteCheck = adapter.examine("check").await?;
         for finding in check
             .findings
             .iter()

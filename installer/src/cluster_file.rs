@@ -117,6 +117,14 @@ impl ClusterFile {
         self.variable("placement")[field].as_str()
     }
 
+    /// Returns whether a control plane machine has other disks than its system disk.
+    pub fn has_data_disks(&self) -> bool {
+        let disks = self.variable("disks");
+        let has_size = |field: &&str| disks[*field] != 0;
+        ["containerdGB", "kubeletGB", "etcdGB"].iter().any(has_size)
+            || !items(self.variable("extraDisks")).is_empty()
+    }
+
     /// Returns the port group as `SWITCH/NAME`.
     pub fn port_group(&self) -> Option<String> {
         Some(format!(

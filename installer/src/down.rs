@@ -14,10 +14,11 @@ use crate::{
     installation::Installation,
     kubernetes::Kubernetes,
     logins::Login,
-    node_image, protection,
+    protection,
     session::Session,
     share,
     state::{Phase, TestVm},
+    test_vm,
     waiting::{self, Goal},
 };
 
@@ -95,10 +96,7 @@ async fn remove(session: &mut Session<'_>, login: Option<&Login>) -> Result<()> 
     if let (TestVm::MayExist(settings), Some(login)) = (&session.state.test_vm, login) {
         let adapter = Adapter::new(installation, login);
         screen
-            .stage(
-                "Deleting the test VM",
-                node_image::remove_test_vm(&adapter, settings),
-            )
+            .stage("Deleting the test VM", test_vm::remove(&adapter, settings))
             .await?;
     }
     handover::recover(session).await?;

@@ -54,6 +54,11 @@ impl Folder {
         self.private.join("logs")
     }
 
+    /// Returns the directory with the site's answers to the last run of each command of the adapter.
+    pub fn records(&self) -> PathBuf {
+        self.private.join("records")
+    }
+
     /// Returns the path of the new cluster's kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
         self.private.join("kubeconfig")

@@ -29,7 +29,7 @@ pub async fn run(installation: &Installation) -> Result<()> {
         let checked = async { Checks::of_import(session, &logins).await?.finish() };
         let inventory = screen.stage("Checking", checked).await?;
         publish_release(installation, &logins).await?;
-        let adapter = Adapter::new(installation, &logins.site);
+        let adapter = Adapter::new(installation, &logins.site).with_cifs(logins.cifs.as_ref());
         screen
             .stage(
                 "Importing the node image",

@@ -6,24 +6,26 @@ use std::{
     path::{self, Path},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use k8s_openapi::api::core::v1::Secret;
 use kubectl_basalt::{
     access::{sites, terminal},
     class,
     inventory::Inventory,
     new::{self, Additions, Ask, Interview, Question, Registry},
 };
+use local_cluster::process::path_flag;
 use serde::Deserialize;
 
 use crate::{
-    adapter,
+    adapter::{self, RECORD_FILE},
     arguments::Init,
     bundle::Bundle,
     cluster_file::ClusterFile,
     configuration::shell_word,
     folder::{CLUSTER_FILE, SITE_FILE},
     logins::Login,
-    site_file::{RegistryUsers, Share, Site, SiteFile, VmTemplate, site_url},
+    site_file::{Cifs, RegistryUsers, Share, Site, SiteFile, VmTemplate, site_url},
 };
 
 /// The output of the adapter's command `certificate`.
@@ -59,13 +61,7 @@ pub async fn run(bundle: &Bundle, options: &Init) -> Result<()> {
 
     let site = site(&mut interview, bundle, options).await?;
     let secret = Login::at_site(&site)?.site_secret(class::CREDENTIALS_SECRET, &site, None);
-    let mut list = bundle.programs().command(adapter::PROGRAM);
-    let mut inventory: Inventory = adapter::json(
-        list.args(["inventory", "--output=json"]),
-        &sites::as_input(&secret)?,
-    )
-    .await
-    .context("cannot read the site")?;
+    let mut inventory = inventory(bundle, &secret, name).await?;
     let templates = inventory.vm_templates.get_or_insert_default();
     if flags.vm_template.is_none() {
         templates.clear();
@@ -111,6 +107,26 @@ pub async fn run(bundle: &Bundle, options: &Init) -> Result<()> {
     );
     println!("    {} up {name}", shell_word(program.as_ref()));
     Ok(())
+}
+
+/// No folder exists yet, so a failure leaves only the record of the site's answers.
+async fn inventory(bundle: &Bundle, secret: &Secret, name: &str) -> Result<Inventory> {
+    let record = tempfile::tempdir_in(".")?;
+    let mut list = bundle.programs().command(adapter::PROGRAM);
+    list.args(["inventory", "--output=json"])
+        .arg(path_flag("record", record.path()));
+    adapter::json(&mut list, &sites::as_input(secret)?)
+        .await
+        .map_err(|error| {
+            let kept = format!("{name}-{RECORD_FILE}");
+            let note = match fs::rename(record.path().join(RECORD_FILE), &kept) {
+                Ok(()) => format!(
+                    "\n\nTo report a problem, attach {kept}, which has no names or secrets."
+                ),
+                Err(_) => String::new(),
+            };
+            anyhow!("cannot read the site: {error:#}{note}")
+        })
 }
 
 /// Asks for the site, and returns only if the user trusts its certificate.
@@ -182,17 +198,44 @@ fn share(interview: &mut Interview<'_>, options: &Init) -> Result<Share> {
             Ok(path::absolute(answer)?)
         },
     )?;
-    Ok(Share { address, directory })
+    Ok(Share {
+        address,
+        directory,
+        cifs: cifs(interview, options)?,
+        bootstrap_isos: None,
+    })
+}
+
+fn cifs(interview: &mut Interview<'_>, options: &Init) -> Result<Option<Cifs>> {
+    let address = interview.answer(
+        Question::new("cifs-share", "The same share through CIFS, as //HOST/SHARE").optional(),
+        options.cifs_share.as_deref(),
+        |answer| {
+            (!answer.is_empty())
+                .then(|| answer.to_owned().try_into())
+                .transpose()
+        },
+    )?;
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    let user = interview.answer(
+        Question::new("cifs-user", "User with whom the hosts read it").optional(),
+        options.cifs_user.as_deref(),
+        user,
+    )?;
+    Ok(Some(Cifs { address, user }))
+}
+
+fn user(answer: &str) -> Result<Option<String>> {
+    ensure!(
+        !answer.contains(':'),
+        "write only the name; `up` asks for the password"
+    );
+    Ok((!answer.is_empty()).then(|| answer.to_owned()))
 }
 
 fn registry_users(interview: &mut Interview<'_>, options: &Init) -> Result<RegistryUsers> {
-    let user = |answer: &str| {
-        ensure!(
-            !answer.contains(':'),
-            "write only the name; `up` asks for the password"
-        );
-        Ok((!answer.is_empty()).then(|| answer.to_owned()))
-    };
     Ok(RegistryUsers {
         push_user: interview.answer(
             Question::new("push-user", "User who pushes images").optional(),

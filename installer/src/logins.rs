@@ -23,11 +23,13 @@ pub struct Login {
     pub password: String,
 }
 
-/// The logins of a run. Those at the registry are optional.
+/// The logins of a run. Only that at the site is required.
 pub struct Logins {
     pub site: Login,
     pub push: Option<Login>,
     pub pull: Option<Login>,
+    /// The login with which the hosts of the site read the share.
+    pub cifs: Option<Login>,
 }
 
 impl Logins {
@@ -35,6 +37,7 @@ impl Logins {
     pub fn ask(settings: &SiteFile) -> Result<Self> {
         Ok(Self {
             site: Login::at_site(&settings.site)?,
+            cifs: Login::for_cifs(settings)?,
             push: Login::for_push(settings)?,
             pull: None,
         })
@@ -58,13 +61,27 @@ impl Logins {
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Login> {
-        [&self.site].into_iter().chain(&self.push).chain(&self.pull)
+        [&self.site]
+            .into_iter()
+            .chain(&self.push)
+            .chain(&self.pull)
+            .chain(&self.cifs)
     }
 }
 
 impl Login {
     pub fn at_site(site: &Site) -> Result<Self> {
         Self::ask(&site.user, "site", SITE_PASSWORD)
+    }
+
+    pub fn for_cifs(settings: &SiteFile) -> Result<Option<Self>> {
+        let user = settings
+            .share
+            .cifs
+            .as_ref()
+            .and_then(|cifs| cifs.user.as_deref());
+        user.map(|user| Self::ask(user, "CIFS share", "BASALT_CIFS_PASSWORD"))
+            .transpose()
     }
 
     pub fn for_push(settings: &SiteFile) -> Result<Option<Self>> {

@@ -16,6 +16,7 @@ mod deployments;
 mod folder;
 mod installation;
 mod logins;
+mod media;
 mod screen;
 mod site_file;
 mod state;
@@ -37,12 +38,14 @@ mod checks;
 mod handover;
 mod kubeconfig;
 mod node_image;
+mod pod_network;
 mod probe;
 mod production;
 mod protection;
 mod providers;
 mod report;
 mod session;
+mod test_vm;
 mod waiting;
 
 // Commands.

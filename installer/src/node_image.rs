@@ -1,16 +1,20 @@
-//! Makes a VM template of the node image, and tries it with one VM.
+//! Makes a VM template of the node image.
 
-use anyhow::{Context, Result};
+use anyhow::{Result, anyhow};
 use kubectl_basalt::inventory::Inventory;
-use local_cluster::process::path_flag;
 
 use crate::{
-    adapter::Adapter,
-    cluster_file::ClusterFile,
+    adapter::{Adapter, flags, record_flag},
     installation::Installation,
     share,
-    state::{State, TestVm},
+    site_file::Way,
 };
+
+const ADVICE: &str = "\
+Next, one of these:
+  - If the hosts cannot read the share, export it to them, or set share.cifs in site.yaml.
+  - If the VM template exists with other settings, delete it at the site.
+  - If the site refuses the package, follow \"Make a VM template from the raw disk\" in docs/real-sites.md.";
 
 /// Copies the node image to the share, and lets the site import it.
 pub async fn import(adapter: &Adapter<'_>, inventory: &Inventory) -> Result<()> {
@@ -47,7 +51,11 @@ pub async fn import(adapter: &Adapter<'_>, inventory: &Inventory) -> Result<()> 
         "import".to_owned(),
         format!("{}/{name}.ovf", settings.share.address),
     ];
+    let through_cifs = Way::Cifs
+        .address(&settings.share)
+        .map(|address| format!("{address}/{name}.ovf"));
     arguments.extend(flags(&[
+        ("other-url", through_cifs.as_deref()),
         (
             "compute-cluster",
             Some(&settings.vm_template.compute_cluster),
@@ -57,68 +65,9 @@ pub async fn import(adapter: &Adapter<'_>, inventory: &Inventory) -> Result<()> 
         ("firmware", settings.vm_template.firmware.as_deref()),
         ("port-group", cluster.port_group().as_deref()),
     ]));
+    arguments.push(record_flag(adapter.installation, "import"));
     adapter
         .follow(&arguments, |line| screen.detail(line))
         .await
-        .context("see docs/real-sites.md for another way to a VM template")
-}
-
-/// Creates, boots and deletes a VM, unless one with these settings has passed.
-pub async fn try_vm(adapter: &Adapter<'_>, state: &mut State) -> Result<()> {
-    let Installation {
-        folder,
-        cluster,
-        screen,
-        ..
-    } = adapter.installation;
-    let settings = test_vm_flags(cluster);
-    if state.test_vm == TestVm::Passed(settings.clone()) {
-        screen.detail("it has passed before");
-        return Ok(());
-    }
-    state.test_vm = TestVm::MayExist(settings.clone());
-    state.save(folder)?;
-    // The record of the site's responses becomes a part of the report.
-    let record = path_flag("record", folder.logs());
-    check(adapter, &settings, record)
-        .await
-        .context("see \"If a step fails\" in docs/real-sites.md")?;
-    state.test_vm = TestVm::Passed(settings);
-    state.save(folder)
-}
-
-/// Deletes what an interrupted [`try_vm`] has left.
-pub async fn remove_test_vm(adapter: &Adapter<'_>, settings: &[String]) -> Result<()> {
-    check(adapter, settings, "--clean-up".to_owned()).await
-}
-
-async fn check(adapter: &Adapter<'_>, settings: &[String], flag: String) -> Result<()> {
-    let mut arguments = ["check", "--create", "--brief"].map(str::to_owned).to_vec();
-    arguments.extend_from_slice(settings);
-    arguments.push(flag);
-    adapter
-        .follow(&arguments, |line| adapter.installation.screen.detail(line))
-        .await
-}
-
-fn test_vm_flags(cluster: &ClusterFile) -> Vec<String> {
-    let entry = |field| cluster.spare_entry()?[field].as_str();
-    flags(&[
-        ("template", cluster.vm_template()),
-        ("folder", cluster.placement("folder")),
-        ("port-group", cluster.port_group().as_deref()),
-        ("datastore", cluster.placement("datastore")),
-        ("datastore-cluster", cluster.placement("datastoreCluster")),
-        ("provisioning", cluster.placement("provisioning")),
-        ("address", entry("ip")),
-        ("mask", entry("mask")),
-        ("gateway", entry("gateway")),
-    ])
-}
-
-fn flags(values: &[(&str, Option<&str>)]) -> Vec<String> {
-    values
-        .iter()
-        .filter_map(|(name, value)| Some(format!("--{name}={}", (*value)?)))
-        .collect()
+        .map_err(|error| anyhow!("{error:#}\n{ADVICE}"))
 }

@@ -1,7 +1,7 @@
 //! The last stages of `up` and `rescue`: what a cluster that manages itself needs for years.
 
 use anyhow::Result;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{
     Api, ResourceExt,
     api::{EvictParams, ListParams},
@@ -12,8 +12,10 @@ use crate::{
     backups, class, kubeconfig,
     kubernetes::Kubernetes,
     logins::Logins,
+    media::Delivery,
     protection, providers,
     session::Session,
+    state::State,
     store::Store,
     waiting::{self, Goal},
 };
@@ -27,7 +29,8 @@ pub async fn finish(session: &mut Session<'_>, logins: &Logins, store: &Store<'_
     session.adopt()?;
     let applied = async {
         kubeconfig::save(&own).await?;
-        apply_logins(&own, logins).await?;
+        let of_site = site_secret(&own, logins, &session.state).await?;
+        apply_logins(&own, &of_site, logins).await?;
         providers::install(&own).await?;
         waiting::retry(screen, async || class::upgrade(&own).await).await?;
         waiting::retry(screen, async || protection::add(&own).await).await?;
@@ -54,18 +57,41 @@ pub async fn wait(own: &Kubernetes<'_>) -> Result<()> {
         .await
 }
 
+/// Returns the Secret of the site for a management cluster, with the way for bootstrap ISOs that
+/// this cluster has, or else that the test VM has found.
+pub async fn site_secret(
+    management: &Kubernetes<'_>,
+    logins: &Logins,
+    state: &State,
+) -> Result<Secret> {
+    let installation = management.installation;
+    let name = installation.cluster.credentials_secret();
+    let earlier = management.secrets().get_opt(name).await?;
+    let delivery = earlier
+        .as_ref()
+        .map_or_else(|| state.delivery.clone(), Delivery::of);
+    let mut secret = Adapter::new(installation, &logins.site).secret;
+    delivery.add_to(
+        &mut secret,
+        &installation.settings.share,
+        logins.cifs.as_ref(),
+        earlier.as_ref(),
+    );
+    Ok(secret)
+}
+
 /// Writes the Secrets for the site and the registry.
-pub async fn apply_logins(management: &Kubernetes<'_>, logins: &Logins) -> Result<()> {
+pub async fn apply_logins(
+    management: &Kubernetes<'_>,
+    of_site: &Secret,
+    logins: &Logins,
+) -> Result<()> {
     let installation = management.installation;
     let cluster = &installation.cluster;
     let screen = &installation.screen;
     match cluster.identity() {
         Some(name) => screen.detail(&format!("the Secret of the identity {name} is not changed")),
-        None => {
-            management
-                .apply_secret(Adapter::new(installation, &logins.site).secret)
-                .await?;
-        }
+        None => management.apply_secret(of_site.clone()).await?,
     }
     let Some((login, name)) = logins.pull.as_ref().zip(cluster.registry_login_secret()) else {
         return Ok(());

@@ -199,8 +199,8 @@ pub async fn check_adapter(own: &Kubernetes<'_>, login: &Secret) -> Result<()> {
         .collect();
     ensure!(
         problems.is_empty(),
-        "the nodes must reach the site, and user 65532 on them must be able to write to \
-         {}:{problems}",
+        "the nodes must reach the site, and for uploads its hosts, and user 65532 on them must be \
+         able to write to {}:{problems}",
         own.installation.settings.share.address
     );
     Ok(())

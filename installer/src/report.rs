@@ -13,9 +13,11 @@ use kubectl_basalt::{
     support::{self, Archive, LOG_LIMIT},
 };
 use local_cluster::process;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{
-    adapter::{self, Adapter},
+    adapter::{self, Adapter, RECORD_FILE},
     installation::Installation,
     kubernetes::Kubernetes,
     state,
@@ -23,17 +25,15 @@ use crate::{
 
 pub const FILE: &str = "report.tar.gz";
 
-pub async fn write(
+/// Adds what only running clusters and the site can tell.
+pub async fn collect(
     archive: &mut Archive,
     installation: &Installation,
     temporary: Option<&Kubernetes<'_>>,
     adapter: Option<&Adapter<'_>>,
-) -> Result<()> {
+) {
     let Installation {
-        bundle,
-        folder,
-        cluster,
-        ..
+        folder, cluster, ..
     } = installation;
     let own = if folder.kubeconfig().exists() {
         archive.note_error("cluster", Kubernetes::own(installation).await)
@@ -55,7 +55,16 @@ pub async fn write(
         }
     }
     support::add_site(archive, "site.json", site(adapter, &objects).await);
+}
 
+/// Adds the files of this computer, and writes the archive. The adapter of the temporary cluster
+/// saves its record when it ends.
+pub fn write(archive: &mut Archive, installation: &Installation) -> Result<()> {
+    let Installation { bundle, folder, .. } = installation;
+    archive.add(
+        &format!("site-record/{RECORD_FILE}"),
+        record(&folder.records()),
+    );
     archive.add(
         formats::bundle::INDEX,
         end_of(&bundle.root.join(formats::bundle::INDEX)),
@@ -69,6 +78,26 @@ pub async fn write(
         );
     }
     archive.write(&folder.path.join(FILE))
+}
+
+/// Joins the records of all commands.
+fn record(records: &Path) -> Result<String> {
+    #[derive(Default, Serialize, Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Record {
+        adapter_version: String,
+        exchanges: Vec<Value>,
+    }
+
+    let mut joined = Record::default();
+    for directory in fs::read_dir(records).context("the site was not called")? {
+        // A killed adapter can leave an incomplete file.
+        let file = fs::read(directory?.path().join(RECORD_FILE)).unwrap_or_default();
+        let record: Record = serde_json::from_slice(&file).unwrap_or_default();
+        joined.adapter_version = joined.adapter_version.max(record.adapter_version);
+        joined.exchanges.extend(record.exchanges);
+    }
+    Ok(serde_json::to_string_pretty(&joined)?)
 }
 
 async fn site(adapter: Option<&Adapter<'_>>, objects: &Objects) -> Result<String> {

@@ -1,6 +1,7 @@
 //! One run of a command. However it ends, its processes are stopped, and a failure leaves a report.
 
 use anyhow::{Result, anyhow, bail, ensure};
+use futures::FutureExt;
 use kubectl_basalt::{access::outage, support::Archive};
 
 use crate::{
@@ -125,20 +126,22 @@ impl<'a> Session<'a> {
         screen.log(&format!("error: {error:#}"));
         screen.print("Writing a report, which Ctrl-C skips");
         let temporary = self.temporary.as_ref().map(|temporary| &temporary.access);
-        let written = report::write(
+        let collected = report::collect(
             &mut self.archive,
             self.installation,
             temporary,
             self.accepted.as_ref(),
         );
-        let report = match until_signal(written).await {
+        let collected = until_signal(collected.map(Ok)).await;
+        self.stop().await;
+        let written = collected.and_then(|()| report::write(&mut self.archive, self.installation));
+        let report = match written {
             Ok(()) => format!(
                 "To report a problem, attach {}.",
                 folder.shown.join(report::FILE).display()
             ),
             Err(error) => format!("There is no report: {error:#}."),
         };
-        self.stop().await;
         let error = outage::describe(&error);
         bail!("{error}\n\nThe same command continues from here. {report}")
     }

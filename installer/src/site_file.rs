@@ -3,8 +3,9 @@
 use std::{fmt, path::PathBuf, str::FromStr};
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
+use dcs_proto::credentials::is_share;
 use kubectl_basalt::new::{indented, scalar};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_saphyr::UserMessageFormatter;
 use url::Url;
 
@@ -68,6 +69,31 @@ pub struct Site {
 pub struct Share {
     pub address: ShareAddress,
     pub directory: PathBuf,
+    pub cifs: Option<Cifs>,
+    /// Without it, the way that has worked is used.
+    #[serde(rename = "bootstrapISOs")]
+    pub bootstrap_isos: Option<Way>,
+}
+
+/// How the hosts of the site read the directory of the share through CIFS.
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cifs {
+    pub address: CifsAddress,
+    pub user: Option<String>,
+}
+
+/// How the hosts of the site get bootstrap ISOs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Way {
+    #[serde(alias = "CIFS")]
+    Cifs,
+    #[default]
+    #[serde(alias = "NFS")]
+    Nfs,
+    #[serde(alias = "Upload")]
+    Upload,
 }
 
 impl Share {
@@ -141,6 +167,26 @@ impl fmt::Display for ShareAddress {
     }
 }
 
+/// `//HOST/SHARE`, which can go on with a directory.
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct CifsAddress(pub String);
+
+impl TryFrom<String> for CifsAddress {
+    type Error = Error;
+
+    /// Also accepts the forms of Windows and of file managers.
+    fn try_from(text: String) -> Result<Self> {
+        let address = text.trim().replace('\\', "/");
+        let address = address.trim_start_matches("smb:").trim_end_matches('/');
+        ensure!(
+            address.starts_with("//") && !address.contains('@') && is_share(address),
+            "write the CIFS share as //HOST/SHARE, with only letters, digits and -._"
+        );
+        Ok(Self(address.to_owned()))
+    }
+}
+
 /// Completes the URL of a site, and refuses one that would expose the password.
 pub fn site_url(text: &str) -> Result<String> {
     let scheme = if text.contains("://") { "" } else { "https://" };
@@ -168,6 +214,13 @@ impl SiteFile {
             file.share.directory.is_absolute(),
             "share.directory: must begin with /"
         );
+        ensure!(
+            file.share.cifs.is_some() || file.share.bootstrap_isos != Some(Way::Cifs),
+            "share.bootstrapISOs: cifs needs share.cifs, such as {{address: //nas/basalt, user: hosts}}"
+        );
+        if let Some(cifs) = &mut file.share.cifs {
+            cifs.user.take_if(|user| user.is_empty());
+        }
         file.registry.push_user.take_if(|user| user.is_empty());
         file.registry.pull_user.take_if(|user| user.is_empty());
         Ok(file)
@@ -195,6 +248,18 @@ impl SiteFile {
             ("userType", site.user_type.as_deref()),
         ]);
         let certificate = indented(site.certificate.as_deref().unwrap_or_default(), 4);
+        let cifs = match &share.cifs {
+            Some(Cifs { address, user }) => {
+                let values = fields(&[("address", Some(&address.0)), ("user", user.as_deref())]);
+                format!(
+                    "  cifs: # The same directory, for the hosts.\n{}",
+                    indented(&values, 2)
+                )
+            }
+            None => "  # If the hosts can also read it through CIFS:\n  \
+                     # cifs: {address: //nas/basalt, user: hosts}\n"
+                .to_owned(),
+        };
         let share = fields(&[
             ("address", Some(&share.address.to_string())),
             ("directory", share.directory.to_str()),
@@ -214,7 +279,7 @@ impl SiteFile {
              format: 1\n\
              site:\n{login}  \
              certificate: | # That of VRM itself, or of its authority.\n{certificate}\
-             share: # For the node image, bootstrap ISOs and backups.\n{share}\
+             share: # For the node image, bootstrap ISOs and backups.\n{share}{cifs}\
              vmTemplate: # For the import of the node image. Optional: osVersion, firmware.\n{vm_template}\
              registry: # Its name and its authority are in cluster.yaml.\n{users}\
              # To keep the backups in a bucket instead:\n\
@@ -235,6 +300,7 @@ mod tests {
         file.share = Share {
             address: "nas:/export/a/".parse().unwrap(),
             directory: "/mnt/my share".into(),
+            ..Share::default()
         };
         file.vm_template.datastore = "数据存储 01".to_owned();
         file.vm_template.os_version = Some("Other Linux(64 bit)".to_owned());
@@ -259,6 +325,21 @@ mod tests {
     }
 
     #[test]
+    fn reads_a_cifs_share_as_people_write_it() {
+        for address in ["//nas/a/", r"\\nas\a", "smb://nas/a"] {
+            let mut file = example();
+            file.share.cifs = Some(Cifs {
+                address: address.to_owned().try_into().unwrap(),
+                user: Some(r"LAB\hosts".to_owned()),
+            });
+            assert!(file.render().contains("//nas/a"));
+            assert_eq!(SiteFile::parse(&file.render()).unwrap(), file);
+        }
+        let text = example().render().replace("# cifs:", "cifs:");
+        assert!(SiteFile::parse(&text).unwrap().share.cifs.is_some());
+    }
+
+    #[test]
     fn names_the_mistake_and_shows_no_password() {
         for (right, wrong, expected) in [
             ("site:\n", "site:\n  password: hunter2\n", "password"),
@@ -267,6 +348,18 @@ mod tests {
             ("nas:/", "nfs://nas/", "HOST:/PATH"),
             ("format: 1", "format: 2\nnew: 1", "later bundle"),
             ("/mnt", "~", "share.directory"),
+            ("# cifs: {address: //", "cifs: {address: ", "//HOST/SHARE"),
+            (
+                "# cifs: {address: //",
+                "cifs: {address: //me:hunter2@",
+                "//HOST/SHARE",
+            ),
+            ("# cifs: {", "cifs: {password: hunter2, ", "password"),
+            (
+                "share: #",
+                "share:\n  bootstrapISOs: cifs #",
+                "needs share.cifs",
+            ),
             ("pullUser", "pulluser", "pullUser"),
         ] {
             let error = SiteFile::parse(&example().render().replace(right, wrong)).unwrap_err();

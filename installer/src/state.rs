@@ -7,7 +7,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::folder::{self, Folder};
+use crate::{
+    folder::{self, Folder},
+    media::Delivery,
+};
 
 pub const FILE: &str = "state.json";
 const FORMAT: u32 = 1;
@@ -20,6 +23,9 @@ const RESCUE_FORMAT: u32 = 3;
 pub struct State {
     pub phase: Phase,
     pub test_vm: TestVm,
+    /// What the test VM has found.
+    #[serde(default)]
+    pub delivery: Delivery,
     /// It is set from the phase `Creating` on.
     pub origin: Option<Origin>,
     /// The objects that the last move may have copied.

@@ -93,7 +93,11 @@ impl<'a> Temporary<'a> {
         let installation = self.access.installation;
         let socket = self.management.socket("adapter.sock");
         let mut serve = adapter::command(installation);
-        serve.arg("serve").arg(path_flag("socket", &socket));
+        serve.args([
+            "serve",
+            &path_flag("socket", &socket),
+            &adapter::record_flag(installation, "serve"),
+        ]);
         self.providers.push(Process::start(
             "dcs-adapter",
             &mut serve,

@@ -17,10 +17,11 @@ use crate::{
     kubeconfig,
     kubernetes::Kubernetes,
     logins::Logins,
-    node_image, production, protection, providers, report,
+    node_image, pod_network, production, protection, providers, report,
     session::Session,
     state::{Origin, Phase},
     store::Store,
+    test_vm,
     waiting::{self, Goal},
 };
 
@@ -134,7 +135,7 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins, store: &Store<'_>) 
     };
     let inventory = screen.stage("Checking", checked).await?;
     import::publish_release(installation, logins).await?;
-    let adapter = Adapter::new(installation, &logins.site);
+    let adapter = Adapter::new(installation, &logins.site).with_cifs(logins.cifs.as_ref());
     if cluster.vm_template() == Some(&bundle.index.node_image) {
         screen
             .stage(
@@ -146,10 +147,7 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins, store: &Store<'_>) 
     // Later, a machine may have the address of the test VM.
     if session.state.phase == Phase::Preparing {
         screen
-            .stage(
-                "Trying one VM",
-                node_image::try_vm(&adapter, &mut session.state),
-            )
+            .stage("Trying one VM", test_vm::run(&adapter, &mut session.state))
             .await?;
     }
     Ok(())
@@ -158,13 +156,16 @@ async fn prepare(session: &mut Session<'_>, logins: &Logins, store: &Store<'_>) 
 async fn install(session: &mut Session<'_>, logins: &Logins) -> Result<()> {
     let installation = session.installation;
     let screen = &installation.screen;
-    let of_site = Adapter::new(installation, &logins.site).secret;
     let temporary = session.active_temporary().await?;
-    production::apply_logins(&temporary, logins).await?;
+    let of_site = production::site_secret(&temporary, logins, &session.state).await?;
+    production::apply_logins(&temporary, &of_site, logins).await?;
     session.state.origin = Some(installation.origin());
     session.enter(Phase::Creating)?;
     let created = session.temporary().await?.while_running(create(&temporary));
     let own = screen.stage("Creating the cluster", created).await?;
+    screen
+        .stage("Checking the pod network", pod_network::check(&own))
+        .await?;
     protection::refuse_nfs_volumes(&own).await?;
     screen
         .stage("Installing the providers", providers::install(&own))

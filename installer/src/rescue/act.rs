@@ -26,6 +26,7 @@ use crate::{
     kubeconfig,
     kubernetes::{Kubernetes, is_paused},
     logins::Logins,
+    media::Delivery,
     probe, production, providers,
     session::Session,
     state::{Rescue, Step},
@@ -289,7 +290,8 @@ impl Steps<'_> {
         session.active_temporary().await?;
         let objects = self.own_objects()?;
         if let Some(name) = cluster.identity() {
-            transfer::create(&temporary.client, &self.identity(name)).await?;
+            let identity = self.identity(name, &session.state.delivery);
+            transfer::create(&temporary.client, &identity).await?;
         }
         waiting::retry(screen, async || {
             transfer::create(&temporary.client, &objects).await
@@ -299,8 +301,11 @@ impl Steps<'_> {
     }
 
     /// Returns an identity with the login of `site.yaml`, because no backup has the real one.
-    fn identity(&self, name: &str) -> [Value; 2] {
-        let mut secret = json!(self.adapter.secret);
+    fn identity(&self, name: &str, delivery: &Delivery) -> [Value; 2] {
+        let mut secret = self.adapter.secret.clone();
+        let share = &self.installation.settings.share;
+        delivery.add_to(&mut secret, share, self.logins.cifs.as_ref(), None);
+        let mut secret = json!(secret);
         secret["metadata"] = json!({"name": name, "namespace": DCS.namespace});
         let selector = json!({"matchLabels": {"kubernetes.io/metadata.name": self.installation.cluster.namespace}});
         let identity = json!({
@@ -320,7 +325,8 @@ impl Steps<'_> {
         vms::change(self.adapter, Action::Stop, &self.plan.stop).await?;
         let temporary = session.active_temporary().await?;
         kubeconfig::save(&temporary).await?;
-        production::apply_logins(&temporary, self.logins).await?;
+        let of_site = production::site_secret(&temporary, self.logins, &session.state).await?;
+        production::apply_logins(&temporary, &of_site, self.logins).await?;
         let processes = session.temporary().await?;
         if self.plan.is_restore() {
             backups::configure(&temporary, self.store).await?;

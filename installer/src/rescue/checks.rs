@@ -37,7 +37,7 @@ pub async fn before_restore(adapter: &Adapter<'_>, data: &Data<'_>, plan: &Rescu
     if settings.s3.is_none() && (plan.is_rollback || plan.current.is_some()) {
         share::check(&settings.share.backups(), &[])?;
     }
-    let inventory: Inventory = adapter.read("inventory", &[]).await?;
+    let inventory: Inventory = adapter.examine("inventory").await?;
     ensure_template(Objects(data.objects), &inventory)?;
     if let Some(snapshot) = &plan.snapshot {
         let verified = data.verify(snapshot.time).await;

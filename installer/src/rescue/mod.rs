@@ -260,7 +260,13 @@ impl Run<'_> {
             site: self.login.clone(),
             push: None,
             pull: None,
+            cifs: None,
         };
+        // No backup has the Secret of an identity.
+        if cluster.identity().is_some() {
+            logins.cifs = Login::for_cifs(settings)?;
+            session.hide(&logins.cifs);
+        }
         if is_restore && plan.step == Step::Pausing {
             let data = Data {
                 store: &self.store,

@@ -184,6 +184,14 @@ impl Contents {
             let file = format!("{name}{ending}");
             self.copy(&files.verified(&file)?, &format!("{folder}/{file}"))?;
         }
+        // Only a site that refuses the package needs it, so an image without it is accepted.
+        let raw_disk = format!("{name}.qcow2");
+        if directory.join(&raw_disk).exists() {
+            self.copy(
+                &files.verified(&raw_disk)?,
+                &format!("node-image/{raw_disk}"),
+            )?;
+        }
         self.copy(
             &directory.join(format!("{name}.mf")),
             &format!("node-image/{name}.mf"),

@@ -5,7 +5,7 @@
 //! bin/                          the user's programs, and those of the temporary cluster
 //! etcd/                         the releases of etcd with which a rescue reads snapshots
 //! images/                       an unpacked archive of `kubectl basalt images save`
-//! node-image/                   an OVF package
+//! node-image/                   an OVF package, and its disk as qcow2
 //! repository/, cert-manager/    packages for clusterctl
 //! materials/, SHA256SUMS        bills of materials, and checksums
 //! basalt-v1.yaml, deploy/, docs/, examples/

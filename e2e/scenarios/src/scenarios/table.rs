@@ -687,6 +687,17 @@ pub const SCENARIOS: &[Scenario] = &[
         function: |context| Box::pin(installer::kills::run(context.environment, context.progress)),
     },
     Scenario {
+        name: "installer: a site refuses every guess that has another way",
+        clusters: &[],
+        variants: &[installer::VARIANT],
+        function: |context| {
+            Box::pin(installer::contrary_site::run(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
         name: "installer: the cluster is rescued, and another one loses no machine",
         clusters: &[],
         variants: &[installer::VARIANT],

@@ -227,6 +227,7 @@ fn node_image(name: &str, dir: &Path) -> Result<PathBuf> {
         ("-vda.vhd", &footer[..]),
         (".ovf", descriptor.as_bytes()),
         (".mf", manifest.as_bytes()),
+        (".qcow2", b"QFI"),
         (".cdx.json", b"{}"),
     ] {
         fs::write(dir.join(format!("{name}{ending}")), content)?;

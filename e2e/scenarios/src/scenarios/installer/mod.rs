@@ -2,6 +2,7 @@
 //! but not its management cluster.
 
 mod bundle;
+pub mod contrary_site;
 pub mod first_cluster;
 pub mod kills;
 pub mod later_bundle;

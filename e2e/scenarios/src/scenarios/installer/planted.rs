@@ -8,7 +8,7 @@ use environment::steps;
 use flate2::read::GzDecoder;
 use serde_json::json;
 
-use super::workstation::Workstation;
+use super::workstation::{CIFS_PASSWORD, Workstation};
 use crate::scenarios::{manual, private_registry};
 
 /// This harmless word beside the secrets shows that the report has read their place.
@@ -20,9 +20,15 @@ const PROXY_PASSWORD: &str = "proxy-secret";
 pub async fn plant(workstation: &Workstation<'_>) -> Result<Vec<String>> {
     let environment = workstation.environment;
     let login = STANDARD.encode(format!("puller:{}", private_registry::PASSWORD));
-    let mut secrets = [manual::PASSWORD, private_registry::PASSWORD, &login, TOKEN]
-        .map(str::to_owned)
-        .to_vec();
+    let mut secrets = [
+        manual::PASSWORD,
+        private_registry::PASSWORD,
+        &login,
+        TOKEN,
+        CIFS_PASSWORD,
+    ]
+    .map(str::to_owned)
+    .to_vec();
     let text = format!(
         "{MARKER} {} http://me:{PROXY_PASSWORD}@proxy",
         secrets.join(" ")

@@ -32,6 +32,8 @@ use crate::scenarios::{
 
 /// The simulator reads a directory for this address, and connects to nothing.
 pub const SHARE: &str = "nas.invalid:/export/basalt";
+const CIFS_SHARE: &str = "//nas.invalid/basalt";
+pub const CIFS_PASSWORD: &str = "Hosts@67890";
 pub const ARCHIVE: &str = "basalt-bundle.tar.gz";
 const NODE_IMAGE: &str = "basalt-node-";
 /// The user, whom no pod has.
@@ -39,11 +41,13 @@ pub const USER: u32 = 4242;
 
 /// Adds the share to the inventory of the site of an environment.
 pub fn add_share(inventory: &mut Value, environment: &Path) -> Result<()> {
-    let share = json!({"address": SHARE, "directory": environment.join("share")});
+    let directory = environment.join("share");
+    let nfs = json!({"address": SHARE, "directory": directory});
+    let cifs = json!({"address": CIFS_SHARE, "directory": directory, "user": "hosts", "password": CIFS_PASSWORD});
     inventory["shares"]
         .as_array_mut()
         .context("the site has no shares")?
-        .push(share);
+        .extend([nfs, cifs]);
     Ok(())
 }
 
@@ -92,6 +96,7 @@ impl<'a> Workstation<'a> {
             ("https://10.0.0.1:7443", network.endpoint()),
             (": capi", ": basalt".to_owned()),
             ("10.0.0.5:/export/basalt", SHARE.to_owned()),
+            ("//10.0.0.5/basalt", CIFS_SHARE.to_owned()),
             ("registry.example.com", registry.tls.host().to_owned()),
             (": 10.0.1.1/24", format!(": {router}/16")),
             ("10.0.0.2", router.to_string()),
@@ -102,6 +107,7 @@ impl<'a> Workstation<'a> {
         let page = manual::replace(&manual::read("docs/first-cluster.md")?, &values);
         let dialogue = format!(
             "Password of basalt at the site: {0}\n\
+             Password of hosts at the CIFS share: {CIFS_PASSWORD}\n\
              Password of pusher at the registry: {1}\n\
              Password of puller at the registry: {1}\n\
              Password of {2} at the S3 server: {3}\n\
