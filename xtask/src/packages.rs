@@ -36,6 +36,7 @@ pub const NEEDED: &[(&str, &str, &str)] = &[
         "network namespaces, bridge and veth pairs",
     ),
     ("kill", "procps", "stopping guests"),
+    ("nft", "nftables", "a network that drops packets"),
     ("nsenter", "util-linux", "entering namespaces"),
     ("mount", "mount", "overlay and bind mounts of guests"),
     ("pkg-config", "pkg-config", "the build of runc"),

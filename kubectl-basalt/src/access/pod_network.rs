@@ -49,14 +49,23 @@ const PADDING: u16 = 16_000;
 
 /// A ready pod of CoreDNS.
 struct Server {
+    name: String,
     node: String,
     address: Ipv4Addr,
     spec: PodSpec,
 }
 
-/// Tries the routes from some nodes of a cluster, and deletes its pods again.
+/// Tries the routes from some nodes of a cluster, and deletes its pods again. If a route could not be
+/// judged, all are tried a second time: in a new cluster, a pod of CoreDNS moves to another node.
 pub async fn survey(client: &Client) -> Survey {
-    let survey = timeout(TIMEOUT, try_survey(client)).await;
+    let tries = async {
+        let first = try_survey(client).await?;
+        if first.unknown.is_empty() {
+            return Ok(first);
+        }
+        try_survey(client).await
+    };
+    let survey = timeout(TIMEOUT, tries).await;
     let survey = survey.unwrap_or_else(|_| Err(anyhow!("its API server does not respond")));
     survey.unwrap_or_else(|error| Survey::unknown(&error))
 }
@@ -99,8 +108,10 @@ async fn try_survey(client: &Client) -> Result<Survey> {
 /// In a new cluster, CoreDNS is ready shortly after the nodes.
 async fn servers(pods: &Api<Pod>) -> Result<Vec<Server>> {
     let server = |pod: Pod| {
+        let name = pod.name_any();
         let spec = pod.spec?;
         Some(Server {
+            name,
             node: spec.node_name.clone()?,
             address: pod.status?.pod_ip?.parse().ok()?,
             spec,
@@ -165,6 +176,11 @@ async fn try_route(
     let deleted = pods.delete(&name, &DeleteParams::default()).await;
     let lost = lost?;
     deleted.with_context(|| format!("cannot delete Pod kube-system/{name}"))?;
+    if !lost.is_empty() {
+        let asked = pods.get_opt(&server.name).await?;
+        let has_stayed = asked.is_some_and(|pod| pod.metadata.deletion_timestamp.is_none());
+        ensure!(has_stayed, "the pod of CoreDNS that it asked was deleted");
+    }
     Ok(Route {
         from: node.to_owned(),
         to: server.node.clone(),
@@ -328,6 +344,7 @@ mod tests {
             serde_json::from_value(json!({"metadata": metadata, "status": status})).unwrap()
         };
         let server = |node: &str| Server {
+            name: "coredns".to_owned(),
             node: node.to_owned(),
             address: Ipv4Addr::LOCALHOST,
             spec: PodSpec::default(),
