@@ -349,15 +349,18 @@ set_up_disk() {
   log "disk $disk (${DEVICE[disk]}) is mounted at $path"
 }
 
-# Stores pod logs on the disk of containerd, so that they cannot fill the system disk.
-link_pod_logs() {
-  mkdir -p /var/lib/containerd/pods /var/log
-  if [ -L /var/log/pods ]; then return; fi
-  if [ -d /var/log/pods ]; then
-    cp -a /var/log/pods/. /var/lib/containerd/pods/
-    rm -rf /var/log/pods
+# Stores pod logs on the disk of containerd, so that they cannot fill the system disk. A link would dangle in a pod that
+# mounts only /var/log. The logs stay where they are if they have a disk or a link of their own.
+mount_pod_logs() {
+  if [ -L /var/log/pods ] || mountpoint -q /var/log/pods; then return; fi
+  mkdir -p /var/lib/containerd/pods /var/log/pods
+  cp -a /var/log/pods/. /var/lib/containerd/pods/
+  find /var/log/pods -mindepth 1 -delete
+  if ! grep -qs '^/var/lib/containerd/pods ' /etc/fstab; then
+    printf '\n/var/lib/containerd/pods /var/log/pods none bind 0 0\n' >> /etc/fstab
+    sync /etc/fstab
   fi
-  ln -s /var/lib/containerd/pods /var/log/pods
+  mount --bind /var/lib/containerd/pods /var/log/pods
 }
 
 for program in blkid blockdev findmnt lsblk wipefs; do
@@ -369,6 +372,6 @@ each_disk declare_disk
 wait_for_disks
 each_disk check_disk
 each_disk set_up_disk
-if [[ " ${TARGET[*]} " == *" /var/lib/containerd "* ]]; then link_pod_logs; fi
+if [[ " ${TARGET[*]} " == *" /var/lib/containerd "* ]]; then mount_pod_logs; fi
 record "$STATE/complete" ""
 start_services

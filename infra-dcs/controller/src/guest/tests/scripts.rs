@@ -110,6 +110,10 @@ fn raw(sequence: u32) -> Disk {
     "disk sda 1; disk sdb 1; filled sdb system; mkdir /var/root; mount /dev/sdb /var/root
      run; mounted sda /var/lib/etcd"
 )]
+#[case::disk_for_pod_logs(
+    vec![own(2, "/var/lib/containerd"), own(3, "/var/log/pods")],
+    "disk vdb 1; disk vdc 1; run; run; mounted vdc /var/log/pods; [ $(grep -c bind /etc/fstab) = 0 ]"
+)]
 #[case::nested_mount_points(
     vec![own(2, "/var/a/b"), own(3, "/var/a")],
     "disk vdb 1; disk vdc 1; run; [ $(stat -c %d /var/a) != $(stat -c %d /var/a/b) ]"
@@ -184,7 +188,9 @@ fn refuses_without_writing(#[case] disks: Vec<Disk>, #[case] machine: &str, #[ca
 #[case::repeated(
     "run; mounted vdb /var/lib/containerd; grep image /var/lib/containerd/meta.db; [ -z $(ls -A /var/lib/etcd) ]
      printf '%s containerd.service\\n' stop start | cmp - /run/systemctl
-     run; [ $(wc -l < /run/systemctl) = 2 ]; [ $(grep -c ^UUID /etc/fstab) = 2 ]; [ -L /var/log/pods ]"
+     run; [ $(wc -l < /run/systemctl) = 2 ]; [ $(grep -c ^UUID /etc/fstab) = 2 ]
+     [ $(grep -c ' /var/log/pods none bind' /etc/fstab) = 1 ]; [ ! -L /var/log/pods ]
+     echo line > /var/log/pods/a.log; grep line /var/lib/containerd/pods/a.log"
 )]
 #[case::rebooted(
     "run --no-block; grep 'start --no-block' /run/systemctl; echo new | tee /var/lib/{etcd,containerd}/meta.db
