@@ -75,6 +75,27 @@ spec:
         description: >-
           Renew {{ $labels.kind }} of {{ $labels.namespace }}/{{ $labels.cluster }} as the page "Credentials" of the
           manual describes.
+    - alert: EtcdNearlyFull
+      expr: max by (namespace, cluster) (kubeadmcontrolplane_etcd_used_percent) >= 80
+      # The provider frees what it can within that time.
+      for: 15m
+      labels:
+        severity: warning
+      annotations:
+        summary: The etcd of a cluster is nearly full.
+        description: >-
+          The etcd of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value }} % of its quota, at which it
+          refuses all writes. Follow the runbook "Full etcd".
+    - alert: ControlPlaneComponentUnhealthy
+      expr: max by (namespace, cluster, component) (kubeadmcontrolplane_unhealthy_machines) > 0
+      for: 15m
+      labels:
+        severity: warning
+      annotations:
+        summary: A member of etcd, or a keepalived, is not healthy.
+        description: >-
+          On {{ $value }} control plane machines of {{ $labels.namespace }}/{{ $labels.cluster }},
+          {{ $labels.component }} is not healthy, so the next failure can stop the cluster. Run kubectl basalt why.
     - alert: EtcdBackupOutdated
       expr: |-
         max by (namespace, name, cluster) (time() - etcdbackup_last_snapshot_timestamp_seconds - 2 * etcdbackup_interval_seconds) > 0

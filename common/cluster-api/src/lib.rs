@@ -10,6 +10,7 @@ pub mod labels;
 pub mod messages;
 pub mod owner;
 pub mod paused;
+pub mod readings;
 pub mod runtime;
 pub mod v1beta2;
 pub mod version;

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::{
-    Alarm, ConnectOptions, Error, EtcdClusterView, EtcdMember, EtcdTimeouts,
+    Alarm, ConnectOptions, Error, EtcdClusterView, EtcdMember, EtcdTimeouts, Space,
     api::{
         self, AlarmRequest, AlarmType, MemberListRequest, MemberRemoveRequest, MoveLeaderRequest,
         StatusRequest, cluster_client::ClusterClient, kv_client::KvClient,
@@ -109,7 +109,7 @@ impl EtcdClient {
             .iter()
             .find(|member| member.name == self.node)
             .map(|member| member.id);
-        let own = named.or(status.header.map(|header| header.member_id));
+        let own = named.or(status.header.as_ref().map(|header| header.member_id));
         for member in &mut members {
             let raised = alarms.iter().filter(|alarm| alarm.member_id == member.id);
             member.alarms = raised
@@ -122,6 +122,7 @@ impl EtcdClient {
         Ok(EtcdClusterView {
             members,
             leader: status.leader,
+            space: Space::of(&status),
         })
     }
 

@@ -8,6 +8,7 @@
 mod client;
 mod data;
 pub mod peer;
+mod space;
 mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -20,6 +21,7 @@ use cluster_api::version::Version;
 pub use self::{
     client::EtcdClient,
     data::SnapshotStream,
+    space::{Space, Task, reclaim},
     status::MemberStatus,
     tls::{TlsError, client_config, connect_tls, connect_unverified, issue_client},
 };
@@ -119,6 +121,8 @@ pub struct EtcdClusterView {
     pub members: Vec<EtcdMember>,
     /// ID of the leader; 0 if there is none.
     pub leader: u64,
+    /// The space of the member that has answered.
+    pub space: Space,
 }
 
 impl EtcdClusterView {

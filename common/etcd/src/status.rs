@@ -1,15 +1,12 @@
-//! The state of one member, and the space that its data uses.
+//! The state of one member, its alarms, and what uses its space.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use crate::{
-    Alarm, Error, EtcdClient,
+    Alarm, Error, EtcdClient, Space,
     api::{AlarmRequest, AlarmType, StatusRequest, alarm_request::AlarmAction},
     client::from_alarm_code,
 };
-
-/// The quota of etcd 3.5, which does not report it, unless a flag sets another.
-const DEFAULT_QUOTA: i64 = 2 << 30;
 
 /// What a member reports of itself, also without a quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,10 +23,8 @@ pub struct MemberStatus {
     pub is_learner: bool,
     /// Alarms of all members. They are only known with a quorum.
     pub alarms: Vec<Alarm>,
-    /// Size of its database in bytes.
-    pub size: i64,
-    /// Size from which it raises [`Alarm::NoSpace`].
-    pub quota: i64,
+    /// The space of its database.
+    pub space: Space,
 }
 
 impl EtcdClient {
@@ -41,6 +36,7 @@ impl EtcdClient {
         let status = status
             .map_err(|status| self.refused("Status", &status))?
             .into_inner();
+        let space = Space::of(&status);
         let header = status.header.unwrap_or_default();
         let raised = alarms.iter().flat_map(|found| &found.get_ref().alarms);
         Ok(MemberStatus {
@@ -52,10 +48,7 @@ impl EtcdClient {
             alarms: raised
                 .filter_map(|alarm| from_alarm_code(alarm.alarm))
                 .collect(),
-            size: status.db_size,
-            quota: Some(status.db_size_quota)
-                .filter(|quota| *quota > 0)
-                .unwrap_or(DEFAULT_QUOTA),
+            space,
         })
     }
 

@@ -101,7 +101,7 @@ async fn stops_and_resumes_writes_and_reports_a_member_without_a_quorum() {
         assert!(client.put("/r/late", b"").await.is_err());
         let status = client.status().await.unwrap();
         assert!(status.has_quorum && status.alarms == [Alarm::NoSpace]);
-        assert!(0 < status.size && status.size < status.quota);
+        assert!(0 < status.space.in_use && !status.space.is_nearly_full());
         let sizes = client.folder_sizes("/r").await.unwrap();
         assert_eq!(sizes, [("maps/a".into(), 99), ("maps/b".into(), 9)]);
         for _ in 0..2 {

@@ -38,6 +38,9 @@ pub const CLEANUP_HOOK: &str = "pre-terminate.delete.hook.machine.cluster.x-k8s.
 /// Annotation on a deleted Machine: it keeps running until a successor has joined, because all
 /// control plane Machines were deleted.
 pub const AWAITS_SUCCESSOR: &str = "controlplane.cluster.x-k8s.io/awaits-successor";
+/// Annotation on a control plane: its etcd was seen to be full, so its alarm may be ended. The alarm
+/// of an etcd with enough space was raised on purpose, as a rescue does to stop all writes.
+pub const ETCD_WAS_FULL: &str = "controlplane.cluster.x-k8s.io/etcd-was-full";
 /// Annotation on a Cluster: version of the current step of an upgrade over several minor versions.
 pub const UPGRADE_STEP: &str = "topology.internal.cluster.x-k8s.io/upgrade-step";
 
@@ -74,6 +77,8 @@ pub mod condition {
     pub const ROTATING: &str = "Rotating";
     /// Only present while a certificate of the cluster expires soon, or cannot be read.
     pub const EXPIRING: &str = "CertificatesExpiring";
+    /// Only present while etcd uses 80 % of its quota or more.
+    pub const ETCD_NEARLY_FULL: &str = "EtcdNearlyFull";
     /// Unhealthy Machines are being replaced.
     pub const REMEDIATING: &str = "Remediating";
 }

@@ -136,6 +136,19 @@ impl DesiredState {
         self.config.cluster_configuration.as_ref()
     }
 
+    /// Returns the quota of etcd in bytes, if the spec sets one.
+    pub fn etcd_quota(&self) -> Option<i64> {
+        let local = self
+            .cluster_configuration()?
+            .etcd
+            .as_ref()?
+            .local
+            .as_ref()?;
+        let mut arguments = local.extra_args.iter();
+        let quota = arguments.rfind(|argument| argument.name == "quota-backend-bytes")?;
+        quota.value.parse().ok()
+    }
+
     /// Whether etcd runs on the control plane's Machines.
     pub fn has_managed_etcd(&self) -> bool {
         !has_external_etcd(&self.config)

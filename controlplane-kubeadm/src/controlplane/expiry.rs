@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_api::{conditions::ConditionUpdate, labels::CERTIFICATES_EXPIRY};
+use cluster_api::{conditions::ConditionUpdate, labels::CERTIFICATES_EXPIRY, readings};
 use crypto::pki;
 use futures::{StreamExt, future, stream};
 use jiff::{SignedDuration, Timestamp};
@@ -106,6 +106,8 @@ pub struct Readings {
     /// The resource versions of the Secrets from which those were read.
     secret_versions: Vec<Option<String>>,
     kubelets: Option<KubeletReading>,
+    /// The one that expires first.
+    pub next: Option<readings::Certificate>,
 }
 
 #[derive(Clone, Debug)]
@@ -243,6 +245,15 @@ impl ControlPlaneReconciler {
             found.extend_from_slice(&reading.certificates);
         }
         export(&self.metrics, &cluster, &found);
+        let readable = found
+            .iter()
+            .filter(|certificate| certificate.validity.is_some());
+        readings.next = readable
+            .min_by_key(|certificate| certificate.end())
+            .map(|first| readings::Certificate {
+                kind: first.kind.name().to_owned(),
+                expires: first.end(),
+            });
         let mut retained = self.retained.lock();
         let retained = retained.entry(key.clone()).or_default();
         retained.certificates = readings;

@@ -9,6 +9,7 @@ mod expiry;
 mod facts;
 mod health;
 mod in_place;
+pub mod metrics;
 mod objects;
 mod observe;
 mod rechecks;
@@ -141,6 +142,10 @@ struct RetainedState {
     compared: Option<ComparedConfigs>,
     /// What was read of its certificates.
     certificates: expiry::Readings,
+    /// When this process last tried to free the space of etcd.
+    reclaimed_at: Option<Duration>,
+    /// What this process knows of the pods of CoreDNS.
+    dns: act::Spread,
     /// The Cluster for which metrics are exported.
     cluster: Option<ObjectKey>,
 }
@@ -289,10 +294,14 @@ impl ControlPlaneReconciler {
         let poll = self
             .act_on_restores(observed, &inspection, report, of_restores)
             .await?;
-        Ok(self
+        let acted = self
             .act(key, observed, &inspection, report, &decision)
-            .await?
-            .requeue_within(poll))
+            .await;
+        // A full etcd can be why the step has failed.
+        let next_run = self
+            .look_after_space(key, observed, &inspection, report)
+            .await;
+        Ok(acted?.requeue_within(poll).requeue_within(next_run?))
     }
 
     /// Deletes the Machines of a control plane that is being deleted.

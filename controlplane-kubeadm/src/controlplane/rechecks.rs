@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_api::readings;
 use cluster_api::v1beta2::{Cluster, ContractReference, Machine};
 use kube::ResourceExt;
 use manager::{ObjectKey, rechecks::HOURLY};
@@ -17,7 +18,7 @@ use super::{
     observe::{BY_CLUSTER, ManagementState},
 };
 use crate::api::{
-    names::{NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
+    names::{ETCD_WAS_FULL, NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
     v1beta2::KubeadmControlPlane,
 };
 
@@ -29,7 +30,16 @@ const WITH_PROBLEM: Duration = Duration::from_secs(60);
 fn digest_of_edits(control_plane: &KubeadmControlPlane) -> u64 {
     let mut hasher = DefaultHasher::new();
     control_plane.metadata.generation.hash(&mut hasher);
-    let is_record = |name: &str| [NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED].contains(&name);
+    let is_record = |name: &str| {
+        [
+            ETCD_WAS_FULL,
+            NEXT_MACHINE,
+            readings::ANNOTATION,
+            REMEDIATION_IN_PROGRESS,
+            SERVED,
+        ]
+        .contains(&name)
+    };
     control_plane
         .annotations()
         .iter()

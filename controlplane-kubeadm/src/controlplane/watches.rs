@@ -93,6 +93,11 @@ pub(crate) fn register(
         rotations,
     } = caches.clone();
     restore::controller::register(manager, &caches);
+    let scraped = caches.clone();
+    manager.metrics().extend(|registry| {
+        let read = move || super::metrics::read(&scraped);
+        registry.register_collector(Box::new(super::metrics::ControlPlaneMetrics(read)));
+    });
     let of_restore = clusters.clone();
     let of_rotation = clusters.clone();
     let all = caches.clone();

@@ -72,6 +72,10 @@ mod tests {
             Box::pin(pending())
         }
 
+        fn perform(&mut self, _: etcd::Task) -> Call<'_, etcd::Space> {
+            Box::pin(pending())
+        }
+
         fn scan<'a>(&'a mut self, _: &'a str, _: Visitor<'a>) -> Call<'a> {
             Box::pin(pending())
         }

@@ -2,7 +2,7 @@
 //! and kubelets.
 
 use crypto::pki::KeyPair;
-use etcd::{ConnectOptions, EtcdClient, EtcdClusterView};
+use etcd::{ConnectOptions, EtcdClient, EtcdClusterView, Space, Task};
 use futures::future::BoxFuture;
 use manager::workload::{PortForward, WorkloadClient};
 
@@ -44,6 +44,8 @@ pub trait EtcdConnection: Send {
     fn remove<'a>(&'a mut self, id: u64, name: &'a str) -> BoxFuture<'a, Result<(), etcd::Error>>;
     /// Transfers leadership to another member. This member must be the leader.
     fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), etcd::Error>>;
+    /// Performs a task, and returns the space of this member afterwards.
+    fn perform(&mut self, task: Task) -> BoxFuture<'_, Result<Space, etcd::Error>>;
     /// Visits each key below `folder/`.
     fn scan<'a>(
         &'a mut self,
@@ -116,6 +118,10 @@ impl EtcdConnection for PortForwardedEtcd {
 
     fn move_leader(&mut self, to: u64) -> BoxFuture<'_, Result<(), etcd::Error>> {
         Box::pin(self.client.move_leader(to))
+    }
+
+    fn perform(&mut self, task: Task) -> BoxFuture<'_, Result<Space, etcd::Error>> {
+        Box::pin(self.client.perform(task))
     }
 
     fn scan<'a>(

@@ -10,13 +10,10 @@ use kubectl_basalt::recovery::size;
 use rustix::{fs::Mode, process::umask};
 use serde_json::Value;
 
-use super::clusters;
-use crate::{probe, state::NamedTime, store::Store};
+use crate::{kubernetes, probe, state::NamedTime, store::Store};
 
 /// Time limit for a call. A compaction or defragmentation of a full database takes minutes.
 const LONG_CALL: Duration = Duration::from_secs(600);
-/// Percentage of the quota from which the largest users of the space are named.
-const NEARLY_FULL: i64 = 80;
 const LISTED_FOLDERS: usize = 5;
 
 /// The etcd and the store of the cluster that has these objects.
@@ -45,13 +42,19 @@ impl Data<'_> {
     pub async fn compact(&self, addresses: &[IpAddr]) -> Result<()> {
         let screen = &self.store.installation.screen;
         let first = *addresses.first().context("no member of etcd answers")?;
-        self.member(first)
-            .await?
-            .compact()
-            .await
-            .map_err(probe::cause)?;
-        // Only the first member has waited for its compaction, so another may need a second round.
-        if self.defragment(addresses).await? && self.defragment(addresses).await? {
+        let perform = |index: usize, task| async move {
+            let performed = self.member(addresses[index]).await?.perform(task).await;
+            performed.map_err(probe::cause)
+        };
+        let spaces = etcd::reclaim(addresses.len(), true, perform).await?;
+        for (address, space) in addresses.iter().zip(&spaces) {
+            screen.detail(&format!(
+                "etcd at {address} now uses {} of {}",
+                size(space.size),
+                size(space.quota())
+            ));
+        }
+        if spaces.iter().any(|space| space.is_nearly_full()) {
             let prefix = Objects(self.objects).etcd_prefix();
             let sizes = self.member(first).await?.folder_sizes(&prefix).await;
             screen.detail(
@@ -62,24 +65,6 @@ impl Data<'_> {
             }
         }
         self.accept_writes(first).await
-    }
-
-    /// Returns whether a member is still nearly full.
-    async fn defragment(&self, addresses: &[IpAddr]) -> Result<bool> {
-        let screen = &self.store.installation.screen;
-        let mut is_nearly_full = false;
-        for &address in addresses {
-            let mut member = self.member(address).await?;
-            member.defragment().await.map_err(probe::cause)?;
-            let status = member.status().await.map_err(probe::cause)?;
-            screen.detail(&format!(
-                "etcd at {address} now uses {} of {}",
-                size(status.size),
-                size(status.quota)
-            ));
-            is_nearly_full |= status.size > status.quota / 100 * NEARLY_FULL;
-        }
-        Ok(is_nearly_full)
     }
 
     /// Lets no client get a write acknowledged that a later snapshot lacks. Without a quorum, none
@@ -143,7 +128,7 @@ impl Data<'_> {
         let key = format!(
             "{}/controlplane.cluster.x-k8s.io/kubeadmcontrolplanes/{}",
             objects.etcd_prefix(),
-            clusters::key(stored)
+            kubernetes::key(stored)
         );
         let current = self.member(address).await?.get(&key).await.ok().flatten();
         let current = current.and_then(|value| serde_json::from_slice::<Value>(&value).ok());

@@ -8,9 +8,9 @@ use operations::backup::Snapshot;
 
 use super::{
     decide::Way,
-    facts::{Backups, Facts, Host, Server},
+    facts::{Backups, Facts, Server},
 };
-use crate::{probe::Port, state::Rescue, vms::Status};
+use crate::{host::Host, probe::Port, state::Rescue, vms::Status};
 
 /// Number of snapshots that are named in a list.
 const LISTED: usize = 20;
@@ -109,7 +109,11 @@ fn member(status: &MemberStatus) -> String {
             "revision {} of cluster {:x}",
             status.revision, status.cluster
         ),
-        format!("{} of {}", size(status.size), size(status.quota)),
+        format!(
+            "{} of {}",
+            size(status.space.size),
+            size(status.space.quota())
+        ),
     ];
     parts.extend((!status.has_quorum).then(|| "no quorum".to_owned()));
     parts.extend(

@@ -20,6 +20,11 @@ pub fn page() -> String {
             "The names and labels are those of controller-runtime where it has the same metric.",
             manager::metrics::Metrics::samples(),
         ),
+        (
+            "Control plane provider",
+            "",
+            controlplane_kubeadm::controlplane::metrics::samples(),
+        ),
         ("DCS provider", "", dcs_controller::metrics::samples()),
         ("Backups", "", backup::metrics::samples()),
         (

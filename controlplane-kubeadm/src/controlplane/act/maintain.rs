@@ -85,6 +85,9 @@ impl ControlPlaneReconciler {
                 }
             }
         }
+        if observed.annotation(SKIP_CORE_DNS).is_none() && inspection.workload.is_ok() {
+            outcome = outcome.requeue_within(self.spread_dns(key, observed, client).await);
+        }
         let is_complete = self.record_certificate_expiry(observed, inspection).await?;
         if inspection.workload.is_ok() && self.read_kubelets_if_due(key, observed, client).await? {
             report.expiring = self.check_expiry(key, observed).await?;

@@ -6,6 +6,7 @@
 //! Steps that take several writes first record their intent in an annotation, from which the next
 //! reconcile continues.
 
+mod dns;
 mod etcd;
 mod in_place;
 mod machine_creation;
@@ -14,6 +15,7 @@ mod maintain;
 mod managed_fields;
 mod prepare;
 pub(super) mod secrets;
+mod space;
 mod status;
 mod succession;
 
@@ -33,6 +35,7 @@ use manager::{
 };
 use serde_json::{Map, Value, json};
 
+pub(super) use self::dns::Spread;
 use super::{
     ControlPlaneReconciler,
     decide::{self, Decision, Step, Wait},
@@ -83,9 +86,13 @@ pub const EFFECTS: &[&str] = &[
     "move-etcd-leader",
     "stop-api-server",
     "remove-etcd-member",
+    "compact-etcd",
+    "defragment-etcd",
+    "disarm-etcd",
     "remove-hook",
     "write-kubeadm-config",
     "keep-add-ons",
+    "spread-dns",
     "note-certificate-expiry",
     "write-machine-conditions",
     "write-status",

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     api::{
         names::{
-            condition::{EXPIRING, RECONCILING, RESTORING, ROTATING},
+            condition::{ETCD_NEARLY_FULL, EXPIRING, RECONCILING, RESTORING, ROTATING},
             machine,
         },
         v1beta2::KubeadmControlPlane,
@@ -154,7 +154,7 @@ impl ControlPlaneReconciler {
             let write = self.actor.writer.apply_status(
                 &*observed.control_plane,
                 &status,
-                &[EXPIRING, RECONCILING, RESTORING, ROTATING],
+                &[ETCD_NEARLY_FULL, EXPIRING, RECONCILING, RESTORING, ROTATING],
             );
             outcome = outcome.and(fault::around("write-status", write).await);
         }

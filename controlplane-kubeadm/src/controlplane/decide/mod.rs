@@ -20,6 +20,7 @@ pub mod preflight;
 pub mod projection;
 pub mod remediate;
 pub mod selection;
+pub mod space;
 pub mod succession;
 pub mod successor;
 #[cfg(test)]

@@ -106,6 +106,7 @@ pub(in crate::controlplane) fn settled(count: usize) -> Facts {
         etcd: EtcdState::Known(EtcdClusterView {
             leader: members.first().map_or(0, |member| member.id),
             members,
+            ..EtcdClusterView::default()
         }),
         nodes: Ok((1..=count).map(|index| node(index, 50)).collect()),
         remediation: None,
@@ -878,7 +879,11 @@ fn facts_of(states: &[ActualState], replicas: usize, max_surge: usize, leader: u
     let leader = members
         .get(leader % members.len().max(1))
         .map_or(0, |member| member.id);
-    facts.etcd = EtcdState::Known(EtcdClusterView { members, leader });
+    facts.etcd = EtcdState::Known(EtcdClusterView {
+        members,
+        leader,
+        ..EtcdClusterView::default()
+    });
     facts.nodes = Ok(nodes);
     facts
 }

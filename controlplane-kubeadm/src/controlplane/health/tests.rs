@@ -70,7 +70,11 @@ fn workload(names: &[&str]) -> WorkloadState {
             .map(|name| ((*name).to_owned(), node(name)))
             .collect()),
         pods: Ok(pods.collect()),
-        etcd: EtcdState::Known(EtcdClusterView { members, leader: 1 }),
+        etcd: EtcdState::Known(EtcdClusterView {
+            members,
+            leader: 1,
+            ..EtcdClusterView::default()
+        }),
     }
 }
 

@@ -248,6 +248,7 @@ mod tests {
             add_ons: None,
             restoring: None,
             expiring: None,
+            nearly_full: None,
             failure: None,
         }
     }

@@ -52,6 +52,8 @@ pub struct ReconcileReport {
     pub restoring: Option<ConditionUpdate>,
     /// The condition `CertificatesExpiring`, if it is true.
     pub expiring: Option<ConditionUpdate>,
+    /// The condition `EtcdNearlyFull`, if it is true.
+    pub nearly_full: Option<ConditionUpdate>,
     /// Whether the workload cluster or its etcd should have answered, and did not.
     pub is_unreadable: bool,
     /// Why the reconcile ended early.
@@ -91,6 +93,7 @@ impl ReconcileReport {
             add_ons: None,
             restoring: kept(condition::RESTORING),
             expiring: kept(condition::EXPIRING),
+            nearly_full: kept(condition::ETCD_NEARLY_FULL),
             is_unreadable: false,
             failure: None,
         }
@@ -298,7 +301,7 @@ pub fn build_status(
     };
     let mut updates = status::conditions(&inputs);
     updates.extend(
-        [&report.restoring, &report.expiring]
+        [&report.restoring, &report.expiring, &report.nearly_full]
             .into_iter()
             .flatten()
             .cloned(),

@@ -77,6 +77,7 @@ fn facts(healthy: &[bool]) -> Facts {
         etcd: EtcdState::Known(EtcdClusterView {
             members: members.collect(),
             leader: 1,
+            ..EtcdClusterView::default()
         }),
         machines,
         nodes: Ok(Vec::new()),

@@ -2,6 +2,7 @@
 //! which it leaves unchanged. The tests act as the other controllers.
 
 mod running;
+mod space;
 mod workload;
 mod world;
 

@@ -18,7 +18,7 @@ use super::{
 const DEPLOYMENTS: &str = "apps/v1/deployments";
 
 /// Starts the provider with a control plane of this many replicas.
-fn started(replicas: usize) -> World {
+pub fn started(replicas: usize) -> World {
     let mut world = World::new();
     world.patch(
         CONTROL_PLANES,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use controlplane_kubeadm::workload::{Error, EtcdConnection, PodConnector, Visitor, probe};
 use crypto::pki::{EncryptionAlgorithm, KeyPair, generate_ca};
-use etcd::{ConnectOptions, EtcdClusterView, EtcdMember};
+use etcd::{ConnectOptions, EtcdClusterView, EtcdMember, Space, Task};
 use futures::future::{BoxFuture, ready};
 use kube_model::{NumberedSources, Options, Server};
 use manager::workload::WorkloadClient;
@@ -36,6 +36,8 @@ pub struct Etcd {
     pub refuses: bool,
     /// Whether a member that has not started yet is added after the next read.
     pub gains_member: bool,
+    /// The tasks that have changed it. All members have the same space.
+    pub tasks: Vec<Task>,
 }
 
 impl Etcd {
@@ -204,6 +206,20 @@ impl EtcdConnection for Connections {
                 view.leader = view.members.first().map_or(0, |member| member.id);
             }
         })))
+    }
+
+    fn perform(&mut self, task: Task) -> BoxFuture<'_, Result<Space, etcd::Error>> {
+        let changed = self.change("Task", |view| match task {
+            Task::Measure | Task::Compact => {}
+            Task::Defragment => view.space.size = view.space.in_use,
+            Task::Disarm => view
+                .members
+                .iter_mut()
+                .for_each(|member| member.alarms.clear()),
+        });
+        let mut etcd = self.0.lock();
+        etcd.tasks.extend((task != Task::Measure).then_some(task));
+        Box::pin(ready(changed.map(|()| etcd.view.space)))
     }
 
     fn scan<'a>(

@@ -9,14 +9,17 @@ cluster-endpoint: the DCSCluster has its endpoint from the start
 cluster-put-rule: a rule needs two control plane machines
 cluster-record-rule: a rule needs two control plane machines
 cluster-record-silence: an account that is locked
+compact-etcd: a nearly full etcd
 create-certificates: the control plane provider creates them first
 credentials-record: a cluster that gets another Secret
+defragment-etcd: a nearly full etcd
 delete-left-nodes: the deletion of all Machines
 delete-leftover: a machine that is deleted while it is created
 delete-nodes: a recovery; crashed with --soak
 delete-objects: more than ten changes of a cluster with a backup
 delete-snapshot: a recovery; crashed with --soak
 delete-worker: a recovery; crashed with --soak
+disarm-etcd: a full etcd
 disks-adopt: volumes of VMs of old templates
 disks-create: the next process waits minutes for the volume; crashed with --soak
 disks-grow: a higher quantityGB
@@ -105,6 +108,7 @@ roll-workers: a rotation; crashed with --soak
 rotate-kubeconfig: a rotation; crashed with --soak
 rotate-secret: a rotation, whose scenario crashes it
 send-data: a recovery; crashed with --soak
+spread-dns: the pods of CoreDNS on real nodes
 start-rotation: a rotation, whose scenario crashes it
 stop-api-server: a rotation; crashed with --soak
 store-contents: a recovery; crashed with --soak

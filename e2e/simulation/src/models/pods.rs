@@ -239,6 +239,12 @@ struct ModelConnection {
 }
 
 impl EtcdConnection for ModelConnection {
+    /// The model has no database, so it is never full.
+    fn perform(&mut self, _: client::Task) -> BoxFuture<'_, Result<client::Space, client::Error>> {
+        let measure = || Ok(client::Space::default());
+        self.pods.call("measure", &self.node, measure).boxed()
+    }
+
     fn view(&mut self) -> BoxFuture<'_, Result<EtcdClusterView, client::Error>> {
         let view = || {
             self.pods.workload.with_etcd(|etcd, _| {
@@ -260,6 +266,7 @@ impl EtcdConnection for ModelConnection {
                 Ok(EtcdClusterView {
                     members: etcd.members().iter().map(member).collect(),
                     leader: etcd.leader(),
+                    space: client::Space::default(),
                 })
             })
         };

@@ -143,6 +143,7 @@ impl World {
             EtcdState::Known(EtcdClusterView {
                 members: self.members.clone(),
                 leader,
+                ..EtcdClusterView::default()
             })
         };
         let named = |host: &&SimulatedMachine| host.phase >= Phase::Learner;

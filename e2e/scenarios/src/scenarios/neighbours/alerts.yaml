@@ -54,6 +54,22 @@ tests:
   promql_expr_test:
   - {eval_time: 69m, expr: &query 'count(ALERTS{alertname="CertificateExpiring", alertstate="firing"})'}
   - {eval_time: 72m, expr: *query, exp_samples: [{value: 1}]}
+- name: EtcdNearlyFull
+  interval: 1m
+  input_series:
+  - {series: 'kubeadmcontrolplane_etcd_used_percent{cluster="a"}', values: 75x9 80x99}
+  - {series: 'kubeadmcontrolplane_etcd_used_percent{cluster="freed"}', values: 75x9 85x9 20x99}
+  promql_expr_test:
+  - {eval_time: 24m, expr: &query 'count(ALERTS{alertname="EtcdNearlyFull", alertstate="firing"})'}
+  - {eval_time: 26m, expr: *query, exp_samples: [{value: 1}]}
+- name: ControlPlaneComponentUnhealthy
+  interval: 1m
+  input_series:
+  - {series: 'kubeadmcontrolplane_unhealthy_machines{cluster="a", component="etcd"}', values: 0x9 1x99}
+  - {series: 'kubeadmcontrolplane_unhealthy_machines{cluster="a", component="keepalived"}', values: 0x99}
+  promql_expr_test:
+  - {eval_time: 24m, expr: &query 'count(ALERTS{alertname="ControlPlaneComponentUnhealthy", alertstate="firing"})'}
+  - {eval_time: 26m, expr: *query, exp_samples: [{value: 1}]}
 - name: EtcdBackupOutdated
   interval: 1m
   input_series:
