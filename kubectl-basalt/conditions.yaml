@@ -23,7 +23,7 @@
       cause: Reconciliation is paused.
       cure: >-
         To resume, set spec.paused of the Cluster to false, and remove the annotation cluster.x-k8s.io/paused from the
-        object.
+        object. If its VMs were switched off, first wait until their Nodes are ready, as `basalt-install start` does.
   Deleting:
     NotDeleting: The object is not being deleted.
     Deleting: {waits: time, cause: The object is being deleted.}
@@ -1076,6 +1076,14 @@ KubeadmControlPlane:
     Progressing:
       waits: others
       cause: The control plane does not have its desired state yet, so Flux and other tools wait.
+  EtcdNearlyFull:
+    NearlyFull:
+      waits: user
+      cause: etcd uses 80 % of its quota or more. At the quota, it refuses all writes.
+      cure: >-
+        Delete objects that you do not need; the runbook "Full etcd" shows what uses the space. The provider then frees
+        it. A new Machine would not help.
+      destroys: other
   CertificatesExpiring:
     Expiring:
       waits: user

@@ -36,6 +36,23 @@ pub enum Command {
     /// For a finished installation, it applies site.yaml, the passwords and the providers of this
     /// bundle, renews the kubeconfig, and takes a snapshot. It replaces no machine.
     Up(Target),
+    /// Shut down all clusters that the cluster manages at its site, and then the cluster itself
+    ///
+    /// The command lists the VMs and asks first. Then it takes snapshots, pauses the Clusters, and
+    /// shuts workers down before their control plane. You can interrupt it, and run it again.
+    Stop(Stop),
+    /// Bring all these clusters back after `stop` or a power cut, without replacing a machine
+    ///
+    /// Start the storage, the hosts, VRM and the store of the backups first. A Cluster is paused
+    /// until its Nodes are ready. The command ends with 1 if something has not returned. You can
+    /// interrupt it, and run it again.
+    Start {
+        #[command(flatten)]
+        target: Target,
+        /// Do not ask for a confirmation
+        #[arg(long)]
+        yes: bool,
+    },
     /// Find out why the cluster does not manage itself, and bring it back
     ///
     /// The command asks each machine, and proposes the least harmful way: start or restart VMs,
@@ -76,6 +93,18 @@ pub struct Rescue {
     /// Give up the stopped control plane VMs, and repair the quorum with those that run
     #[arg(long, conflicts_with = "snapshot")]
     pub repair: bool,
+    /// Do not ask for a confirmation
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Args)]
+pub struct Stop {
+    #[command(flatten)]
+    pub target: Target,
+    /// Take no snapshots, because time is short or the store does not work
+    #[arg(long)]
+    pub skip_snapshots: bool,
     /// Do not ask for a confirmation
     #[arg(long)]
     pub yes: bool,

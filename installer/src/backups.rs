@@ -89,20 +89,24 @@ async fn share_keys(management: &Kubernetes<'_>, store: &Store<'_>, name: &str) 
     Ok(())
 }
 
+/// Waits for a verified snapshot of any Cluster.
+pub async fn request_snapshot(own: &Kubernetes<'_>, namespace: &str, name: &str) -> Result<()> {
+    let mut plugin = own.command_in(namespace, "kubectl-basalt");
+    plugin.args(["backup", name]);
+    Process::start("snapshot", &mut plugin, &own.installation.folder.logs())?
+        .finish(SNAPSHOT_TIMEOUT)
+        .await
+}
+
 /// Waits for a verified snapshot, and checks that a rescue on this computer would find it.
 pub async fn take_snapshot(own: &Kubernetes<'_>, store: &Store<'_>) -> Result<()> {
     let installation = own.installation;
     let screen = &installation.screen;
     let newest = async || anyhow::Ok(store.own().await?.snapshots().await?.into_iter().next());
     let earlier = newest().await.ok().flatten();
-    waiting::retry(screen, async || {
-        let mut plugin = own.command("kubectl-basalt");
-        plugin.args(["backup", &installation.cluster.name]);
-        Process::start("snapshot", &mut plugin, &installation.folder.logs())?
-            .finish(SNAPSHOT_TIMEOUT)
-            .await
-    })
-    .await?;
+    let cluster = &installation.cluster;
+    let request = async || request_snapshot(own, &cluster.namespace, &cluster.name).await;
+    waiting::retry(screen, request).await?;
     // An NFS client lists new files with a delay.
     waiting::retry(screen, async || {
         let found = newest()

@@ -8,35 +8,44 @@ use dcs_api::pool::CLAIMS_ANNOTATION;
 use kubectl_basalt::cluster::MACHINE_RECORD;
 use serde_json::Value;
 
-use super::{
-    clusters,
-    facts::{Host, Machine},
-};
 use crate::{
     cluster_file::ClusterFile,
+    host::{Host, Machine},
+    kubernetes,
     vms::{Item, Listing},
 };
 
 /// Returns the Machines that have had a VM, and then the other VMs that a management cluster has
 /// marked for the cluster.
-pub fn of(objects: Objects<'_>, listing: Listing, file: &ClusterFile, manager: &str) -> Vec<Host> {
-    let address_of = |vm: &Item| {
-        let reported = vm.addresses.iter().find_map(|address| address.parse().ok());
-        file.address_of_vm(&vm.name).map(IpAddr::from).or(reported)
-    };
-    let taken: Vec<_> = listing.vms.iter().filter_map(address_of).collect();
-    let mut vms = listing.vms;
+pub fn of_cluster(
+    objects: Objects<'_>,
+    listing: &Listing,
+    cluster: &str,
+    manager: &str,
+) -> Vec<Host> {
+    let mut vms = listing.vms.clone();
     let machines = objects.of_kind("Machine");
     let mut hosts: Vec<_> = machines
         .filter_map(|machine| of_machine(machine, objects, &mut vms))
         .collect();
     let retained = retained(objects);
-    for vm in vms.into_iter().filter(|vm| vm.is_of(&file.key(), manager)) {
+    for vm in vms.into_iter().filter(|vm| vm.is_of(cluster, manager)) {
         hosts.push(Host {
             is_set_aside: retained.contains(&vm.urn),
             ..Host::new(None, Some(vm))
         });
     }
+    hosts
+}
+
+/// Like [`of_cluster`], with the addresses that the file of the cluster gives to VMs.
+pub fn of(objects: Objects<'_>, listing: &Listing, file: &ClusterFile, manager: &str) -> Vec<Host> {
+    let address_of = |vm: &Item| {
+        let reported = vm.addresses.iter().find_map(|address| address.parse().ok());
+        file.address_of_vm(&vm.name).map(IpAddr::from).or(reported)
+    };
+    let taken: Vec<_> = listing.vms.iter().filter_map(address_of).collect();
+    let mut hosts = of_cluster(objects, listing, &file.key(), manager);
     for host in &mut hosts {
         host.address = match &host.vm {
             Some(vm) => host.address.or_else(|| address_of(vm)),
@@ -57,7 +66,7 @@ fn of_machine(machine: &Value, objects: Objects<'_>, vms: &mut Vec<Item>) -> Opt
     };
     let infrastructure = referenced("DCSMachine", "/spec/infrastructureRef/name")?;
     let urn = text(infrastructure, "/spec/vmUrn");
-    let resource = clusters::key(infrastructure);
+    let resource = kubernetes::key(infrastructure);
     let is_own = |vm: &Item| {
         vm.urn == urn
             || vm
@@ -146,7 +155,7 @@ mod tests {
             json!({"name": name, "urn": name, "status": "stopped", "mark": mark})
         });
         let listing = serde_json::from_value(json!({"vms": vms, "volumes": []})).unwrap();
-        let hosts = of(Objects(&objects), listing, &ClusterFile::example(), "id");
+        let hosts = of(Objects(&objects), &listing, &ClusterFile::example(), "id");
         let found = hosts
             .iter()
             .map(|host| (host.is_in_use(), host.address.is_some()));

@@ -6,7 +6,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow};
-use backup::transfer;
+use backup::{
+    text,
+    transfer::{self, PAUSED_BY_RESTORE},
+};
 use dcs_proto::MANAGEMENT_ID_LABEL;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
@@ -28,6 +31,8 @@ use tokio::{process::Command, time::timeout};
 use crate::installation::Installation;
 
 const CLUSTERCTL_TIMEOUT: Duration = Duration::from_secs(1200);
+/// Time for reconciles that have begun before a pause.
+pub const SETTLING: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum time without data. The adapter's commands in its Pod can be silent for long.
 const SILENCE: Duration = Duration::from_secs(120);
@@ -35,6 +40,21 @@ const SILENCE: Duration = Duration::from_secs(120);
 /// Returns whether a Cluster has `spec.paused`, which also pauses its other objects.
 pub fn is_paused(cluster: &DynamicObject) -> bool {
     cluster.data["spec"]["paused"] == true
+}
+
+/// Returns the namespace and the name of an object, as marks have them.
+pub fn key(object: &Value) -> String {
+    format!(
+        "{}/{}",
+        text(object, "/metadata/namespace"),
+        text(object, "/metadata/name")
+    )
+}
+
+/// Returns the value of [`PAUSED_BY_RESTORE`], unless a person has resumed the Cluster.
+pub fn pause_of(cluster: &DynamicObject) -> Option<&str> {
+    let value = cluster.annotations().get(PAUSED_BY_RESTORE);
+    value.map(String::as_str).filter(|_| is_paused(cluster))
 }
 
 fn connection(kubeconfig: &Path) -> Connection {
@@ -129,14 +149,20 @@ impl<'a> Kubernetes<'a> {
         Ok(backup::collect_cluster(&self.client, &cluster.namespace, &cluster.name).await?)
     }
 
+    /// Returns the objects of any of its Clusters.
+    pub async fn objects_of(&self, cluster: &DynamicObject) -> Result<Vec<Value>> {
+        let namespace = cluster.namespace().unwrap_or_default();
+        Ok(backup::collect_cluster(&self.client, &namespace, &cluster.name_any()).await?)
+    }
+
     /// Applies an object server-side.
     pub async fn apply(&self, object: &Value) -> Result<()> {
-        let name = backup::text(object, "/metadata/name");
+        let name = text(object, "/metadata/name");
         let parameters = PatchParams::apply("basalt-install").force();
         transfer::api(&self.client, object)?
             .patch(name, &parameters, &Patch::Apply(object))
             .await
-            .with_context(|| format!("cannot apply {} {name}", backup::text(object, "/kind")))?;
+            .with_context(|| format!("cannot apply {} {name}", text(object, "/kind")))?;
         Ok(())
     }
 
@@ -155,12 +181,12 @@ impl<'a> Kubernetes<'a> {
 
     /// Returns kubectl or the plugin for the namespace of the Cluster, in the user's folder.
     pub fn command(&self, program: &str) -> Command {
-        let Installation {
-            bundle,
-            folder,
-            cluster,
-            ..
-        } = self.installation;
+        self.command_in(&self.installation.cluster.namespace, program)
+    }
+
+    /// Like [`Self::command`], for any namespace.
+    pub fn command_in(&self, namespace: &str, program: &str) -> Command {
+        let Installation { bundle, folder, .. } = self.installation;
         let mut command = bundle.programs().command(program);
         command
             .current_dir(&folder.path)
@@ -168,7 +194,7 @@ impl<'a> Kubernetes<'a> {
         command
             .arg("--kubeconfig")
             .arg(&self.kubeconfig)
-            .args(["--namespace", &cluster.namespace]);
+            .args(["--namespace", namespace]);
         command
     }
 

@@ -36,14 +36,19 @@ mod vms;
 mod backups;
 mod checks;
 mod handover;
+mod host;
+mod hosts;
 mod kubeconfig;
+mod managed;
 mod node_image;
+mod nodes;
 mod pod_network;
 mod probe;
 mod production;
 mod protection;
 mod providers;
 mod report;
+mod revival;
 mod session;
 mod test_vm;
 mod waiting;
@@ -54,6 +59,7 @@ mod import;
 mod init;
 mod lost;
 mod rescue;
+mod stop;
 mod up;
 
 use std::process::ExitCode;
@@ -93,6 +99,16 @@ async fn run(arguments: Arguments) -> Result<()> {
                 &options,
             )
             .await
+        }
+        Command::Stop(options) => {
+            stop::run(
+                &Installation::open(bundle, &options.target.folder)?,
+                &options,
+            )
+            .await
+        }
+        Command::Start { target, yes } => {
+            rescue::start::run(&Installation::open(bundle, &target.folder)?, yes).await
         }
         Command::Down { target, yes, lost } => {
             let installation = Installation::open(bundle, &target.folder)?;

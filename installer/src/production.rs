@@ -1,11 +1,8 @@
 //! The last stages of `up` and `rescue`: what a cluster that manages itself needs for years.
 
 use anyhow::Result;
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::{
-    Api, ResourceExt,
-    api::{EvictParams, ListParams},
-};
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
 
 use crate::{
     adapter::Adapter,
@@ -35,8 +32,7 @@ pub async fn finish(session: &mut Session<'_>, logins: &Logins, store: &Store<'_
         waiting::retry(screen, async || class::upgrade(&own).await).await?;
         waiting::retry(screen, async || protection::add(&own).await).await?;
         waiting::retry(screen, async || announce_login(&own).await).await?;
-        backups::configure(&own, store).await?;
-        spread_dns(&own).await
+        backups::configure(&own, store).await
     };
     screen.stage("Applying the settings", applied).await?;
     wait(&own).await?;
@@ -126,23 +122,4 @@ async fn announce_login(own: &Kubernetes<'_>) -> Result<()> {
         None,
     )
     .await
-}
-
-/// All pods of `CoreDNS` start on the first ready node, and the providers may need them for the site.
-async fn spread_dns(own: &Kubernetes<'_>) -> Result<()> {
-    let api = Api::<Pod>::namespaced(own.client.clone(), "kube-system");
-    let pods = api
-        .list(&ListParams::default().labels("k8s-app=kube-dns"))
-        .await?
-        .items;
-    let node = |pod: &Pod| pod.spec.as_ref()?.node_name.clone();
-    if let [first, second] = pods.as_slice()
-        && node(first) == node(second)
-        && let Err(error) = api.evict(&second.name_any(), &EvictParams::default()).await
-    {
-        own.installation
-            .screen
-            .detail(&format!("warning: CoreDNS runs on one node: {error}"));
-    }
-    Ok(())
 }

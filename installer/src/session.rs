@@ -35,6 +35,15 @@ impl<'a> Session<'a> {
         })
     }
 
+    /// Fails while the temporary cluster can have the objects.
+    pub fn ensure_installed(&self) -> Result<()> {
+        ensure!(
+            matches!(self.state.phase, Phase::Preparing | Phase::SelfManaged),
+            "`up` or `down` has not ended; run it again, or give the cluster up with `down --lost`"
+        );
+        Ok(())
+    }
+
     /// Fails during a rescue, which only that command can end.
     pub fn ensure_no_rescue(&self) -> Result<()> {
         ensure!(
@@ -47,6 +56,7 @@ impl<'a> Session<'a> {
     /// Records that the cluster has its own objects, although this folder has not moved them.
     pub fn adopt(&mut self) -> Result<()> {
         self.state.origin = Some(self.installation.origin());
+        self.state.is_stopping = false;
         self.enter(Phase::SelfManaged)
     }
 

@@ -34,6 +34,9 @@ pub struct State {
     pub management_id: Option<String>,
     /// A repair or restore that the user has confirmed. The phase is `SelfManaged` meanwhile.
     pub rescue: Option<Rescue>,
+    /// Whether `stop` has only the control plane of the cluster left, whose API server then ends.
+    #[serde(default)]
+    pub is_stopping: bool,
 }
 
 /// What the user has confirmed, and how far it has come.

@@ -25,6 +25,9 @@ pub struct Item {
     /// What the guest tools of a VM report.
     #[serde(default)]
     pub addresses: Vec<String>,
+    /// The site needs them to shut a VM down.
+    #[serde(default, rename = "toolsRunning")]
+    pub are_tools_running: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -77,7 +80,9 @@ impl Listing {
 #[derive(Clone, Copy)]
 pub enum Action {
     Start,
+    /// Without a shutdown.
     Stop,
+    ShutDown,
     Delete,
 }
 
@@ -89,6 +94,7 @@ pub async fn change(adapter: &Adapter<'_>, action: Action, urns: &[String]) -> R
     let flag = match action {
         Action::Start => "start",
         Action::Stop => "stop",
+        Action::ShutDown => "shut-down",
         Action::Delete => "delete",
     };
     let Listing { vms, volumes } = Listing::read(adapter).await?;

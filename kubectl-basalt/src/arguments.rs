@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use kubectl_basalt::{
-    access::read::Connection, class, images::ImageRegistry, new, object::ObjectReference,
+    access::read::Connection, class, images::ImageRegistry, login, new, object::ObjectReference,
 };
 
 /// A kind that can be named on the command line.
@@ -54,7 +54,7 @@ const KINDS: &[Kind] = &[
 /// Write, preview, explain and restore Cluster API clusters on DCS.
 ///
 /// Only `backup`, `restore` and `rotate` change a cluster. Only `new`, `namespace`, `plan`,
-/// `orphans`, `site`, `report`, and `doctor` with `--sites` or `--network` read Secrets.
+/// `kubeconfig`, `orphans`, `site`, `report`, and `doctor` with `--sites` or `--network` read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]
@@ -106,6 +106,25 @@ pub enum Command {
         kubectl kustomize clusters/prod | kubectl basalt plan -f - -o json\n\n\
         Exit codes: 0 without changes, 1 with changes, 2 if the file is refused or after errors.")]
     Plan(Plan),
+    /// Print one line for each cluster, with its state and with what ages in it
+    ///
+    /// The version of Kubernetes and the node image are the oldest among the machines. The age of an
+    /// image is that of the build ID in the name of its VM template. The command reads only the
+    /// management cluster, and prints - for what is not known there.
+    #[command(
+        after_help = "Exit codes: 0 whatever the states are, 2 if something could not be read."
+    )]
+    Clusters(Scope),
+    /// Write a kubeconfig with which a person logs in to a cluster under their own name
+    ///
+    /// With --user, the cluster itself signs a short-lived certificate. Nothing can revoke it, but it
+    /// has only the rights of its role bindings. With --oidc, the file has no secret, and needs the
+    /// kubectl plugin oidc-login. Both need the right to get the Secret CLUSTER-kubeconfig.
+    #[command(
+        after_help = "Examples:\n  kubectl basalt kubeconfig prod --user dev-1 --group developers\n  \
+        kubectl basalt kubeconfig prod --oidc\n\nExit codes: 0 after success, 2 after errors."
+    )]
+    Kubeconfig(Kubeconfig),
     /// Show clusters with their machines, versions and pools
     #[command(
         after_help = "Examples:\n  kubectl basalt describe\n  kubectl basalt describe cluster \
@@ -325,6 +344,36 @@ pub struct New {
 }
 
 #[derive(Args)]
+pub struct Kubeconfig {
+    /// Name of the Cluster
+    pub cluster: String,
+    /// Name of the person, which role bindings and the audit log use
+    #[arg(long, value_name = "NAME", required_unless_present = "oidc", value_parser = login::name)]
+    pub user: Option<String>,
+    /// Group of that person. Can be repeated
+    #[arg(long, value_name = "NAME", requires = "user", value_delimiter = ',', value_parser = login::name)]
+    pub group: Vec<String>,
+    /// Time after which the login ends, from 10m to 24h
+    #[arg(long, value_name = "TIME", default_value = "8h", value_parser = login::duration)]
+    pub duration: login::Duration,
+    /// Log in at the OIDC provider that the API servers of the cluster accept
+    #[arg(long, conflicts_with_all = ["user", "group", "duration"])]
+    pub oidc: bool,
+    /// Further scope to request there, such as `groups`. Can be repeated
+    #[arg(
+        long,
+        value_name = "NAME",
+        conflicts_with = "user",
+        value_delimiter = ','
+    )]
+    pub scope: Vec<String>,
+    /// File to write. Only one that this command has written is replaced [default:
+    /// CLUSTER-USER.kubeconfig, or CLUSTER-oidc.kubeconfig]
+    #[arg(short, long, value_name = "FILE")]
+    pub filename: Option<PathBuf>,
+}
+
+#[derive(Args)]
 pub struct Plan {
     /// File with a Cluster and its pools, a directory of such files, or `-` for standard input. Can
     /// be repeated
@@ -413,6 +462,9 @@ pub struct Doctor {
     /// Secrets to run up to six pods in kube-system, and deletes these again
     #[arg(long)]
     pub pod_network: bool,
+    /// End with 1 after a warning too, unless it is silenced. Use it in a cron job
+    #[arg(long)]
+    pub strict: bool,
     #[command(flatten)]
     pub scope: Scope,
 }

@@ -116,6 +116,9 @@ pub struct Explanation {
     /// could then hold up a pipeline or a rescue with one wrong claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volumes: Option<Finding>,
+    /// That etcd is nearly full. It holds nothing up yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub etcd: Option<Finding>,
 }
 
 impl Explanation {
@@ -187,6 +190,7 @@ impl Explainer<'_> {
             blockers,
             steps,
             volumes: self.waiting_volumes(view).map(with_cure),
+            etcd: self.nearly_full_etcd(view).map(with_cure),
         };
         explanation.settle();
         explanation

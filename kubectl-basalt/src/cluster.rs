@@ -134,6 +134,16 @@ impl Group<'_> {
 }
 
 impl<'a> ClusterView<'a> {
+    /// Returns all Clusters, by namespace and name.
+    pub fn all(objects: &'a Objects) -> Vec<Self> {
+        let mut clusters: Vec<_> = objects.of_kind("Cluster").collect();
+        clusters.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
+        clusters
+            .into_iter()
+            .map(|cluster| Self::new(objects, cluster))
+            .collect()
+    }
+
     /// Collects the objects of a Cluster.
     pub fn new(objects: &'a Objects, cluster: &'a DynamicObject) -> Self {
         let belongs = |object: &&DynamicObject| is_part_of(object, cluster);
@@ -212,6 +222,14 @@ impl<'a> ClusterView<'a> {
                 .filter(belongs)
                 .collect(),
         }
+    }
+
+    /// Returns the control plane object.
+    pub fn control_plane(&self) -> Option<&'a DynamicObject> {
+        self.groups
+            .iter()
+            .find(|group| group.is_control_plane)?
+            .owner
     }
 
     /// Returns all Machines.

@@ -1,5 +1,5 @@
 //! `kubectl basalt`: reads objects of a management cluster and prints why they are not moving. Only
-//! the commands for namespaces, backups, restores and rotations write, and `doctor --pod-network`.
+//! the commands for namespaces, logins, backups, restores and rotations write, and `doctor --pod-network`.
 
 #![forbid(unsafe_code)]
 
@@ -8,6 +8,7 @@ mod arguments;
 mod backup;
 mod dry_run;
 mod explain;
+mod kubeconfig;
 mod like;
 mod new_file;
 mod own_cluster;
@@ -30,8 +31,11 @@ use kubectl_basalt::{
         read::{self, Target},
         sites,
     },
-    doctor::{Diagnosis, Facts, required_secrets},
+    cause::Explainer,
+    doctor::{Diagnosis, Facts, Level, required_secrets},
     object::Objects,
+    overview::{self, Overview},
+    registry::Registry,
     support::{self, Archive},
     text,
 };
@@ -105,6 +109,8 @@ async fn run(arguments: &Arguments) -> Result<u8> {
             )
             .await
         }
+        Command::Clusters(scope) => list_clusters(&connect().await?, scope).await,
+        Command::Kubeconfig(options) => kubeconfig::run(&connect().await?, options).await,
         Command::Doctor(options) => doctor(&connect().await?, options).await,
         Command::Orphans(scope) => list_orphans(&connect().await?, scope).await,
         Command::Site(command) => site::run(&connect().await?, command).await,
@@ -171,7 +177,40 @@ async fn doctor(connection: &Target, options: &Doctor) -> Result<u8> {
         Output::Json => println!("{}", serde_json::to_string_pretty(&diagnosis)?),
         Output::Text => print!("{}", diagnosis.to_text()?),
     }
-    Ok(diagnosis.exit_code())
+    Ok(if options.strict {
+        diagnosis.exit_code_from(Level::Warning)
+    } else {
+        diagnosis.exit_code()
+    })
+}
+
+async fn list_clusters(connection: &Target, scope: &Scope) -> Result<u8> {
+    let client = &connection.client;
+    let namespace = scope.namespace(&connection.namespace);
+    let (listed, stopped) = tokio::join!(
+        read::objects(client, namespace, &read::OVERVIEW),
+        read::stopped_providers(client)
+    );
+    let listed = listed?;
+    let now = Timestamp::now();
+    let explainer = Explainer {
+        registry: &Registry::load()?,
+        now,
+    };
+    let overview = Overview {
+        clusters: overview::lines(&Objects::new(listed.objects), explainer),
+        unreadable: listed.errors.iter().map(ToString::to_string).collect(),
+        stopped_providers: stopped.found,
+    };
+    match scope.output {
+        Output::Json => println!("{}", serde_json::to_string_pretty(&overview)?),
+        Output::Text => print!("{}", overview.to_text(now)),
+    }
+    Ok(if overview.unreadable.is_empty() {
+        0
+    } else {
+        UNREADABLE
+    })
 }
 
 async fn list_orphans(connection: &Target, scope: &Scope) -> Result<u8> {

@@ -57,10 +57,8 @@ impl Report {
         now: Timestamp,
     ) -> Option<Self> {
         let explainer = Explainer { registry, now };
-        let mut clusters: Vec<_> = objects.of_kind("Cluster").collect();
-        clusters.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
-        let reports = clusters.into_iter().filter_map(|cluster| {
-            let view = ClusterView::new(objects, cluster);
+        let reports = ClusterView::all(objects).into_iter().filter_map(|view| {
+            let cluster = view.object;
             let scope = target.map(|target| Scope::find(&view, target));
             let mut explanation = match scope {
                 Some(None) => return None,

@@ -141,7 +141,7 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
     let explanation = &cluster.explanation;
     match explanation.state {
         State::Done if !cluster.outdated.is_empty() => {}
-        State::Done if explanation.volumes.is_some() => {
+        State::Done if explanation.volumes.is_some() || explanation.etcd.is_some() => {
             writeln!(text, "DONE  {name}: its machines are as desired.")?;
         }
         State::Done => return writeln!(text, "DONE  {name}: everything is as desired."),
@@ -182,14 +182,15 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
             writeln!(text, "               {}", step.message)?;
         }
     }
-    if let Some(volumes) = &explanation.volumes {
-        writeln!(
-            text,
-            "VOLUMES{}  {name}: {}",
-            for_time(volumes.since, now),
-            volumes.cause
-        )?;
-        write_details(text, volumes, now)?;
+    for (topic, finding) in [
+        ("ETCD", &explanation.etcd),
+        ("VOLUMES", &explanation.volumes),
+    ] {
+        if let Some(finding) = finding {
+            let since = for_time(finding.since, now);
+            writeln!(text, "{topic}{since}  {name}: {}", finding.cause)?;
+            write_details(text, finding, now)?;
+        }
     }
     Ok(())
 }

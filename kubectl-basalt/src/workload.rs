@@ -4,16 +4,13 @@ use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, future::join_all, stream};
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::{
-    Api, Client,
-    api::ListParams,
-    config::{AuthInfo, Cluster, Kubeconfig},
-};
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, Client, api::ListParams};
 use kubectl_basalt::{
     access::{
-        client, pod_network,
+        pod_network,
         read::{PARALLEL, Partial},
+        workload::client_of,
     },
     cluster::ClusterView,
     doctor::{
@@ -79,14 +76,6 @@ pub async fn pod_networks(
     surveys.buffered(PARALLEL).collect().await
 }
 
-async fn client_of(management: &Client, cluster: &ObjectReference) -> Result<Client> {
-    let name = format!("{}-kubeconfig", cluster.name);
-    let secret = Api::<Secret>::namespaced(management.clone(), &cluster.namespace)
-        .get(&name)
-        .await?;
-    connect(&name, &secret).await
-}
-
 async fn unreachable(addresses: Vec<IpAddr>) -> Vec<IpAddr> {
     let tries = addresses.into_iter().map(async |address| {
         let connected = timeout(TIMEOUT, TcpStream::connect((address, CLIENT_PORT))).await;
@@ -111,82 +100,4 @@ async fn images(
         spec.node_name.zip(etcd.image)
     };
     Ok(pods.into_iter().filter_map(of_pod).collect())
-}
-
-async fn connect(name: &str, secret: &Secret) -> Result<Client> {
-    // The errors of the parsers could quote the Secret.
-    let invalid = || format!("Secret {name} has no valid kubeconfig");
-    let kubeconfig = parse(secret).with_context(invalid)?;
-    let config = match proxy::kubeconfig::resolve(self_contained(kubeconfig)).await {
-        Err(proxy::kubeconfig::Error::Proxy(error)) => return Err(error.into()),
-        resolved => resolved.ok().with_context(invalid)?,
-    };
-    client::new(&config).ok().with_context(invalid)
-}
-
-fn parse(secret: &Secret) -> Option<Kubeconfig> {
-    Kubeconfig::from_yaml(str::from_utf8(&secret.data.as_ref()?.get("value")?.0).ok()?).ok()
-}
-
-/// Keeps only addresses and embedded credentials. A tenant who can write the Secret must not be
-/// able to run programs or read files on this machine.
-fn self_contained(mut kubeconfig: Kubeconfig) -> Kubeconfig {
-    for user in kubeconfig
-        .auth_infos
-        .iter_mut()
-        .filter_map(|named| named.auth_info.as_mut())
-    {
-        let AuthInfo {
-            client_certificate_data,
-            client_key_data,
-            token,
-            ..
-        } = user.clone();
-        *user = AuthInfo {
-            client_certificate_data,
-            client_key_data,
-            token,
-            ..AuthInfo::default()
-        };
-    }
-    for cluster in kubeconfig
-        .clusters
-        .iter_mut()
-        .filter_map(|named| named.cluster.as_mut())
-    {
-        let Cluster {
-            server,
-            proxy_url,
-            certificate_authority_data,
-            tls_server_name,
-            ..
-        } = cluster.clone();
-        *cluster = Cluster {
-            server,
-            proxy_url,
-            certificate_authority_data,
-            tls_server_name,
-            ..Cluster::default()
-        };
-    }
-    kubeconfig
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ignores_programs_and_files_of_a_kubeconfig() {
-        let text = "clusters: [{name: c, cluster: {server: kept, proxy-url: kept, certificate-authority: local}}]\n\
-                    users: [{name: u, user: {client-certificate-data: kept, client-key: local, tokenFile: local, \
-                    exec: {command: local, apiVersion: v1}}}]";
-        let kept =
-            serde_json::to_string(&self_contained(Kubeconfig::from_yaml(text).unwrap())).unwrap();
-        assert_eq!(
-            (kept.matches("kept").count(), kept.matches("local").count()),
-            (3, 0),
-            "{kept}"
-        );
-    }
 }

@@ -3,3 +3,4 @@
 pub mod aes;
 pub mod pki;
 pub mod random;
+pub mod request;

@@ -233,7 +233,7 @@ fn read_key(text: &str) -> Result<rcgen::KeyPair, Error> {
 /// Encodes a private key in PEM. RSA keys use PKCS#1, like Go's tools. Elliptic curve keys use
 /// PKCS#8, as the SEC1 encoding available here would lack the curve. All clients support both
 /// formats.
-fn private_pem(key: &rcgen::KeyPair) -> Result<Zeroizing<String>, Error> {
+pub(crate) fn private_pem(key: &rcgen::KeyPair) -> Result<Zeroizing<String>, Error> {
     let der = Zeroizing::new(key.serialize_der());
     let text = if key.algorithm() == &PKCS_RSA_SHA256 {
         let pkcs1 = pkcs8_content(&der)
@@ -245,7 +245,7 @@ fn private_pem(key: &rcgen::KeyPair) -> Result<Zeroizing<String>, Error> {
     Ok(Zeroizing::new(text))
 }
 
-fn encode_pem(label: &str, der: &[u8]) -> String {
+pub(crate) fn encode_pem(label: &str, der: &[u8]) -> String {
     let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
     pem::encode_config(&pem::Pem::new(label, der.to_vec()), config)
 }

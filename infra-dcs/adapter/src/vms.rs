@@ -19,6 +19,16 @@ use crate::{
     vrm::{marks, path_of, wire},
 };
 
+/// Number of VMs whose tasks run at the same time.
+const BATCH: usize = 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Power {
+    On,
+    Off,
+    ShutDown,
+}
+
 /// Options of `vms`.
 #[derive(Args)]
 pub struct Options {
@@ -31,6 +41,9 @@ pub struct Options {
     /// Switch this VM off without a shutdown. Can be repeated
     #[arg(long, value_name = "URN", group = "action")]
     stop: Vec<String>,
+    /// Let the guest tools of this VM shut it down. Can be repeated
+    #[arg(long, value_name = "URN", group = "action")]
+    shut_down: Vec<String>,
     /// Delete this VM or volume, and the provider's scheduling rules that have no other VM. A VM's
     /// persistent disks remain unless they are named too. Can be repeated
     #[arg(long, value_name = "URN", group = "action")]
@@ -52,7 +65,13 @@ async fn run_at(session: &Session, options: &Options) -> Result<(), MachineError
         .await?;
     let mut volumes: Vec<wire::Volume> = session.vrm.list(&path("volumes"), &[], "volumes").await?;
     volumes.retain(|volume| marks::of_volume(volume).is_some());
-    let named = [&options.start[..], &options.stop, &options.delete].concat();
+    let named = [
+        &options.start[..],
+        &options.stop,
+        &options.shut_down,
+        &options.delete,
+    ]
+    .concat();
     if named.is_empty() {
         print(&listing(&vms, &volumes));
         return Ok(());
@@ -67,8 +86,15 @@ async fn run_at(session: &Session, options: &Options) -> Result<(), MachineError
         let message = format!("{urn} does not exist, or has no mark; nothing was changed");
         return Err(MachineError::new(Reason::NotFound, message));
     }
-    // A running VM could host a provider, which would replace the deleted ones.
-    switch(session, &vms, !options.start.is_empty()).await?;
+    let power = if !options.start.is_empty() {
+        Power::On
+    } else if !options.shut_down.is_empty() {
+        Power::ShutDown
+    } else {
+        // Also before a deletion: a running VM could host a provider, which would replace the others.
+        Power::Off
+    };
+    switch(session, &vms, power).await?;
     if options.delete.is_empty() {
         return Ok(());
     }
@@ -107,6 +133,7 @@ fn listing(vms: &[wire::Vm], volumes: &[wire::Volume]) -> Value {
             let mut listed = item(&vm.name, &vm.urn, &vm.status, marks::owner_of_vm(vm));
             let nics = vm.vm_config.nics.iter().flatten();
             listed["addresses"] = nics.flat_map(machines::addresses).collect();
+            listed["toolsRunning"] = vm.are_tools_running().into();
             listed
         })
         .collect();
@@ -118,42 +145,49 @@ fn listing(vms: &[wire::Vm], volumes: &[wire::Volume]) -> Value {
 }
 
 /// Tries each VM, because a quorum may not need the one that fails. Returns the first failure.
-async fn switch(session: &Session, vms: &[wire::Vm], on: bool) -> Result<(), MachineError> {
-    let wanted = if on { "running" } else { "stopped" };
+async fn switch(session: &Session, vms: &[wire::Vm], power: Power) -> Result<(), MachineError> {
+    let wanted = if power == Power::On {
+        "running"
+    } else {
+        "stopped"
+    };
+    let pending: Vec<_> = vms.iter().filter(|vm| vm.status != wanted).collect();
     let mut result = Ok(());
-    for vm in vms.iter().filter(|vm| vm.status != wanted) {
-        let urn = vm.urn.clone();
-        let owner = marks::owner_of_vm(vm);
-        let task = if on {
-            machines::power_on(
-                session,
-                v1::PowerOnRequest {
-                    urn,
-                    owner,
-                    ..Default::default()
-                },
-            )
-            .await
-        } else {
-            machines::power_off(
-                session,
-                v1::PowerOffRequest {
-                    urn,
-                    owner,
-                    force: true,
-                    ..Default::default()
-                },
-            )
-            .await
-        };
-        let switched = async { finish(session, task?).await }.await;
-        match &switched {
-            Ok(()) => print(&format!("{} is {wanted}", vm.name)),
-            Err(error) => print(&format!("{}: {error}", vm.name)),
+    for batch in pending.chunks(BATCH) {
+        let mut tasks = Vec::new();
+        for vm in batch {
+            tasks.push(request(session, vm, power).await);
         }
-        result = result.and(switched);
+        for (vm, task) in batch.iter().zip(tasks) {
+            let switched = async { finish(session, task?).await }.await;
+            match &switched {
+                Ok(()) => print(&format!("{} is {wanted}", vm.name)),
+                Err(error) => print(&format!("{}: {error}", vm.name)),
+            }
+            result = result.and(switched);
+        }
     }
     result
+}
+
+async fn request(session: &Session, vm: &wire::Vm, power: Power) -> Result<v1::Task, MachineError> {
+    let urn = vm.urn.clone();
+    let owner = marks::owner_of_vm(vm);
+    if power == Power::On {
+        let request = v1::PowerOnRequest {
+            urn,
+            owner,
+            ..Default::default()
+        };
+        return machines::power_on(session, request).await;
+    }
+    let request = v1::PowerOffRequest {
+        urn,
+        owner,
+        force: power == Power::Off,
+        ..Default::default()
+    };
+    machines::power_off(session, request).await
 }
 
 async fn delete_rules(session: &Session, vms: &[wire::Vm]) -> Result<(), MachineError> {

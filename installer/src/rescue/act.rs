@@ -15,16 +15,16 @@ use super::{
     clusters::{self, Saved},
     data::Data,
     files::Files,
-    hosts, machines,
+    machines,
     power::BOOT_TIME,
     restore::{self, Outcome},
 };
 use crate::{
     adapter::Adapter,
-    backups, class,
+    backups, class, hosts,
     installation::Installation,
     kubeconfig,
-    kubernetes::{Kubernetes, is_paused},
+    kubernetes::{Kubernetes, is_paused, pause_of},
     logins::Logins,
     media::Delivery,
     probe, production, providers,
@@ -198,7 +198,7 @@ impl Steps<'_> {
             && own
                 .cluster()
                 .await?
-                .is_some_and(|cluster| clusters::pause_of(&cluster).is_none())
+                .is_some_and(|cluster| pause_of(&cluster).is_none())
         {
             return own.objects().await;
         }
@@ -408,7 +408,7 @@ impl Steps<'_> {
         waiting::retry(screen, async || clusters::undo_pause(&own).await).await?;
         // If the quorum has returned by itself, their VMs exist.
         let objects = waiting::retry(screen, async || own.objects().await).await?;
-        let existing = hosts::of(Objects(&objects), listing, &self.installation.cluster, "");
+        let existing = hosts::of(Objects(&objects), &listing, &self.installation.cluster, "");
         let down = existing.iter().filter(|host| !host.is(Status::Running));
         let names = down
             .flat_map(|host| &host.machine)

@@ -1,14 +1,11 @@
 //! The Clusters in the rescued cluster. A snapshot has them as they were, and a provider that acts
 //! on outdated Machines removes healthy members of etcd.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use backup::{
-    Objects, text,
+    Objects,
     transfer::{self, FROM_SNAPSHOT, PAUSED_BY_RESTORE},
 };
 use jiff::Timestamp;
@@ -17,38 +14,16 @@ use kubectl_basalt::access::read;
 use serde_json::{Value, json};
 
 use crate::{
-    kubernetes::{Kubernetes, is_paused},
+    kubernetes::{Kubernetes, SETTLING, is_paused, key, pause_of},
     store::Store,
     vms::Listing,
 };
 
 /// The value of [`PAUSED_BY_RESTORE`] for objects that were current when they were paused.
 const CURRENT: &str = "current";
-/// Time for reconciles that have begun before a pause.
-const SETTLING: Duration = Duration::from_secs(5);
 
 /// The objects of clusters, by the [`key`] of each Cluster.
 pub type Saved = BTreeMap<String, Vec<Value>>;
-
-/// Returns the namespace and the name of an object, as marks have them.
-pub fn key(object: &Value) -> String {
-    format!(
-        "{}/{}",
-        text(object, "/metadata/namespace"),
-        text(object, "/metadata/name")
-    )
-}
-
-/// Returns the value of [`PAUSED_BY_RESTORE`], unless a person has resumed the Cluster.
-pub fn pause_of(cluster: &DynamicObject) -> Option<&str> {
-    let value = cluster.annotations().get(PAUSED_BY_RESTORE);
-    value.map(String::as_str).filter(|_| is_paused(cluster))
-}
-
-async fn objects_of(management: &Kubernetes<'_>, cluster: &DynamicObject) -> Result<Vec<Value>> {
-    let namespace = cluster.namespace().unwrap_or_default();
-    Ok(backup::collect_cluster(&management.client, &namespace, &cluster.name_any()).await?)
-}
 
 /// Pauses all Clusters, and returns the objects of those that are not from a snapshot.
 pub async fn pause_and_save(management: &Kubernetes<'_>) -> Result<Saved> {
@@ -63,7 +38,7 @@ pub async fn pause_and_save(management: &Kubernetes<'_>) -> Result<Saved> {
     tokio::time::sleep(SETTLING).await;
     let mut saved = Saved::new();
     for cluster in &clusters {
-        saved.insert(key(&json!(cluster)), objects_of(management, cluster).await?);
+        saved.insert(key(&json!(cluster)), management.objects_of(cluster).await?);
     }
     Ok(saved)
 }
@@ -103,7 +78,7 @@ pub async fn newer_objects(
         // A snapshot that was taken during a rescue has copies from before its own time.
         let is_outdated = match copy_of(&name) {
             Some(copy) => {
-                compare_vms(Objects(&objects_of(own, copy).await?), listing, &manager).is_err()
+                compare_vms(Objects(&own.objects_of(copy).await?), listing, &manager).is_err()
             }
             None => true,
         };
@@ -178,7 +153,7 @@ async fn mismatch(
     cluster: &DynamicObject,
     listing: &Listing,
 ) -> Result<Option<String>> {
-    let objects = objects_of(own, cluster).await?;
+    let objects = own.objects_of(cluster).await?;
     let manager = own.management_id().await?;
     let compared = async {
         compare_vms(Objects(&objects), listing, &manager)?;

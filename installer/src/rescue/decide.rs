@@ -12,8 +12,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use etcd::Alarm;
 use operations::backup::Snapshot;
 
-use super::facts::{Backups, Facts, Host, Server};
+use super::facts::{Backups, Facts, Server};
 use crate::{
+    host::{Host, urns},
     probe::Port,
     state::{NamedTime, Rescue},
     vms::Status,
@@ -409,11 +410,6 @@ fn last_resort(facts: &Facts) -> String {
 fn backups(facts: &Facts) -> Result<&Backups> {
     let backups = facts.backups.as_ref();
     backups.map_err(|problem| anyhow!("a repair or a restore needs the backups: {problem}"))
-}
-
-fn urns<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> Vec<String> {
-    let vms = hosts.into_iter().flat_map(|host| &host.vm);
-    vms.map(|vm| vm.urn.clone()).collect()
 }
 
 fn machines<'a>(hosts: impl Iterator<Item = &'a Host>) -> Vec<String> {

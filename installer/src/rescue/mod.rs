@@ -1,4 +1,4 @@
-//! `basalt-install rescue`.
+//! `basalt-install rescue`, and `start`, which takes only its first way.
 
 mod act;
 mod checks;
@@ -7,14 +7,15 @@ mod data;
 mod decide;
 mod facts;
 mod files;
-mod hosts;
 mod machines;
 mod observe;
 mod power;
 mod restore;
+pub mod start;
 mod text;
 
 use anyhow::{Result, ensure};
+use jiff::Timestamp;
 use kubectl_basalt::access::terminal;
 use serde_json::Value;
 
@@ -22,7 +23,7 @@ use self::{
     act::Steps,
     data::Data,
     decide::{Request, Way},
-    facts::{Facts, Tried},
+    facts::Tried,
     observe::Observation,
     power::Power,
 };
@@ -32,20 +33,24 @@ use crate::{
     configuration::{self, shell_word},
     folder,
     installation::Installation,
+    kubernetes::Kubernetes,
     logins::{Login, Logins},
-    probe, production, report,
+    managed::Site,
+    probe, production, report, revival,
     session::Session,
     share,
-    state::{Phase, Rescue, Step},
+    state::{Rescue, Step},
     store::Store,
-    vms::Listing,
+    vms::{Listing, Status},
     waiting,
 };
 
 /// One run of the command.
 struct Run<'a> {
     installation: &'a Installation,
-    options: &'a arguments::Rescue,
+    request: Request<'a>,
+    /// Whether proposals are carried out without a question.
+    is_confirmed: bool,
     login: Login,
     adapter: Adapter<'a>,
     store: Store<'a>,
@@ -59,28 +64,12 @@ pub async fn run(installation: &Installation, options: &arguments::Rescue) -> Re
         ..
     } = installation;
     let mut session = Session::new(installation)?;
-    ensure!(
-        matches!(session.state.phase, Phase::Preparing | Phase::SelfManaged),
-        "`up` or `down` has not ended; run it again, or give the cluster up with `down --lost`"
-    );
-    let login = Login::at_site(&installation.settings.site)?;
-    let begun = session.state.rescue.as_ref();
-    let begun = begun.and_then(|rescue| Some(rescue.snapshot.as_ref()?.name.clone()));
-    let named = options.snapshot.clone().filter(|name| name != "latest");
-    let store = Store {
-        snapshot: named.or(begun),
-        ..Store::ask(installation)?
+    let request = match &options.snapshot {
+        Some(name) => Request::Snapshot(name),
+        None if options.repair => Request::Repair,
+        None => Request::LeastHarm,
     };
-    session.hide(store.login.iter().chain([&login]));
-    let adapter = Adapter::new(installation, &login);
-    let run = Run {
-        installation,
-        options,
-        login,
-        adapter,
-        store,
-    };
-    configuration::write_variables(installation)?;
+    let run = Run::new(&mut session, request, options.yes)?;
     let mut is_confirmed = false;
     let work = async |session: &mut Session<'_>| {
         is_confirmed = run.rescue(session).await?;
@@ -115,7 +104,34 @@ pub async fn run(installation: &Installation, options: &arguments::Rescue) -> Re
     Ok(())
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// Asks for the passwords.
+    fn new(session: &mut Session<'a>, request: Request<'a>, is_confirmed: bool) -> Result<Self> {
+        let installation = session.installation;
+        session.ensure_installed()?;
+        let login = Login::at_site(&installation.settings.site)?;
+        let begun = session.state.rescue.as_ref();
+        let begun = begun.and_then(|rescue| Some(rescue.snapshot.as_ref()?.name.clone()));
+        let snapshot = match request {
+            Request::Snapshot(name) if name != "latest" => Some(name.to_owned()),
+            _ => begun,
+        };
+        let store = Store {
+            snapshot,
+            ..Store::ask(installation)?
+        };
+        session.hide(store.login.iter().chain([&login]));
+        configuration::write_variables(installation)?;
+        Ok(Self {
+            installation,
+            request,
+            is_confirmed,
+            adapter: Adapter::new(installation, &login),
+            login,
+            store,
+        })
+    }
+
     /// Returns false if the user declines a proposal.
     async fn rescue(&self, session: &mut Session<'_>) -> Result<bool> {
         let screen = &self.installation.screen;
@@ -132,7 +148,7 @@ impl Run<'_> {
         let mut confirmed = None;
         loop {
             let Observation { facts, objects } = self.examine(session, tried).await?;
-            let way = decide::way(&facts, self.request());
+            let way = decide::way(&facts, self.request);
             let earlier = confirmed.take();
             let is_confirmed =
                 matches!((&earlier, &way), (Some(earlier), Ok(way)) if is_same(earlier, way));
@@ -141,7 +157,7 @@ impl Run<'_> {
             }
             let way = way?;
             if way != Way::Wait && !is_confirmed {
-                if !self.confirms(&facts, &way).await? {
+                if !self.confirms(&text::proposal(&facts, &way)).await? {
                     return Ok(false);
                 }
                 // The confirmation can come hours later, and one list of the site can be wrong.
@@ -193,22 +209,54 @@ impl Run<'_> {
                 Way::Wait => {}
             }
             session.adopt()?;
+            self.offer_start().await?;
             production::wait(&probe::connect_patiently(&self.store).await?).await?;
             return Ok(true);
         }
     }
 
-    fn request(&self) -> Request<'_> {
-        match &self.options.snapshot {
-            Some(name) => Request::Snapshot(name),
-            None if self.options.repair => Request::Repair,
-            None => Request::LeastHarm,
+    /// Names the clusters that are off or that `stop` has paused, and starts them if the user agrees.
+    async fn offer_start(&self) -> Result<()> {
+        let screen = &self.installation.screen;
+        let (own, site) = self.read_site().await?;
+        let now = Timestamp::now();
+        let mut clusters = site.clusters;
+        // The rescue has started the VMs of this cluster, except those that it gives up.
+        for managed in clusters.iter_mut().filter(|managed| managed.is_own) {
+            managed.hosts.retain(|host| !host.is(Status::Stopped));
         }
+        clusters.retain(|managed| revival::needs_start(managed, now));
+        if clusters.is_empty() {
+            return Ok(());
+        }
+        let listed = revival::listed(&clusters, now);
+        let problems = if self
+            .confirms(&format!("Bring these clusters back too:\n{listed}"))
+            .await?
+        {
+            revival::run(&own, &self.adapter, clusters).await?
+        } else {
+            vec!["they stay as they are, until you run `basalt-install start`".to_owned()]
+        };
+        for problem in problems {
+            screen.print(&format!("warning: {problem}"));
+        }
+        Ok(())
+    }
+
+    async fn read_site(&self) -> Result<(Kubernetes<'a>, Site)> {
+        let listing = Listing::read(&self.adapter).await?;
+        let read = async || {
+            let own = probe::connect(&self.store).await?;
+            let site = Site::read(&own, &listing).await?;
+            Ok((own, site))
+        };
+        waiting::retry(&self.installation.screen, read).await
     }
 
     /// Other flags give up a rescue that cannot end, after another confirmation.
     fn continues(&self, begun: &Rescue) -> bool {
-        match (self.request(), &begun.snapshot) {
+        match (self.request, &begun.snapshot) {
             (Request::LeastHarm, _) => true,
             _ if begun.restores_current => false,
             (Request::Repair, None) => true,
@@ -235,11 +283,9 @@ impl Run<'_> {
             .await
     }
 
-    async fn confirms(&self, facts: &Facts, way: &Way) -> Result<bool> {
-        self.installation
-            .screen
-            .print(&format!("\n{}", text::proposal(facts, way)));
-        Ok(self.options.yes || terminal::confirms(&self.installation.cluster.name).await?)
+    async fn confirms(&self, proposal: &str) -> Result<bool> {
+        self.installation.screen.print(&format!("\n{proposal}"));
+        Ok(self.is_confirmed || terminal::confirms(&self.installation.cluster.name).await?)
     }
 
     async fn use_temporary_cluster(
@@ -290,6 +336,7 @@ impl Run<'_> {
             plan,
         };
         steps.run(session).await?;
+        self.offer_start().await?;
         if is_restore {
             // The snapshot has brought earlier settings back.
             production::finish(session, &logins, &self.store).await

@@ -1,25 +1,21 @@
 //! Reads the site, the cluster, its machines and the store. It changes none of them.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use anyhow::{Result, ensure};
 use backup::Objects;
 use etcd::ConnectOptions;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use k8s_openapi::api::{coordination::v1::Lease, core::v1::Node};
-use kube::{Api, ResourceExt, api::ListParams};
 use serde_json::Value;
 
-use super::{
-    clusters,
-    facts::{Backups, Facts, Host, Server, Tried},
-    hosts,
-};
+use super::facts::{Backups, Facts, Server, Tried};
 use crate::{
     adapter::Adapter,
-    kubeconfig,
-    kubernetes::Kubernetes,
+    host::Host,
+    hosts, kubeconfig,
+    kubernetes::{Kubernetes, pause_of},
+    nodes,
     ownership::Evidence,
     probe::{self, Kubeconfigs, Ports},
     providers,
@@ -32,8 +28,6 @@ use crate::{
 const CONCURRENT_PROBES: usize = 64;
 /// Time limit for a call to etcd. One that needs a quorum fails after seven seconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// A kubelet renews its Lease every ten seconds.
-const NODE_RENEWAL: Duration = Duration::from_secs(22);
 /// The controller manager renews its Lease every two seconds.
 const LEADER_RENEWAL: Duration = Duration::from_secs(6);
 
@@ -111,7 +105,7 @@ pub async fn all(
         now: Timestamp::now(),
         server,
         endpoint_error: access.endpoint_error.clone(),
-        hosts: hosts::of(Objects(&objects), listing, file, manager),
+        hosts: hosts::of(Objects(&objects), &listing, file, manager),
         backups: backups.map_err(|error| format!("{error:#}")),
         tried,
     };
@@ -131,12 +125,12 @@ pub async fn all(
         .as_ref()
         .filter(|_| facts.has_current_objects() && has_doubt)
     {
-        let heartbeats =
-            waiting::retry(&installation.screen, async || heartbeats(own).await).await?;
+        let watch = async || nodes::watch(&own.client).await;
+        let nodes = waiting::retry(&installation.screen, watch).await?;
         for host in &mut facts.hosts {
             let machine = host.machine.as_ref();
-            host.has_heartbeat =
-                machine.and_then(|machine| heartbeats.get(&machine.provider_id).copied());
+            let node = machine.and_then(|machine| nodes.get(&machine.provider_id));
+            host.has_heartbeat = node.map(|node| node.has_heartbeat);
         }
     }
     Ok(Observation { facts, objects })
@@ -165,9 +159,7 @@ async fn read_backups(store: &Store<'_>, objects: &mut Vec<Value>) -> Result<Bac
 async fn read(own: &Kubernetes<'_>) -> Result<(String, Option<Vec<Value>>)> {
     let id = own.management_id().await?;
     match own.cluster().await? {
-        Some(cluster) if clusters::pause_of(&cluster).is_none() => {
-            Ok((id, Some(own.objects().await?)))
-        }
+        Some(cluster) if pause_of(&cluster).is_none() => Ok((id, Some(own.objects().await?))),
         _ => Ok((id, None)),
     }
 }
@@ -236,34 +228,4 @@ async fn is_written(address: IpAddr, options: &ConnectOptions, prefix: &str) -> 
     let before = member.get(&lease).await.ok()?;
     tokio::time::sleep(LEADER_RENEWAL).await;
     Some(member.get(&lease).await.ok()? != before)
-}
-
-/// Returns by provider ID whether each Node's kubelet renews its Lease. The condition `Ready` lags
-/// by most of a minute, and stays as it is while the controller manager is down.
-async fn heartbeats(own: &Kubernetes<'_>) -> Result<BTreeMap<String, bool>> {
-    let api = Api::<Lease>::namespaced(own.client.clone(), "kube-node-lease");
-    let renewals = async || {
-        let leases = api.list(&ListParams::default()).await?.into_iter();
-        let renewal = |lease: Lease| {
-            (
-                lease.name_any(),
-                lease.spec.and_then(|spec| spec.renew_time),
-            )
-        };
-        anyhow::Ok(leases.map(renewal).collect::<BTreeMap<_, _>>())
-    };
-    let before = renewals().await?;
-    tokio::time::sleep(NODE_RENEWAL).await;
-    let after = renewals().await?;
-    let nodes = Api::<Node>::all(own.client.clone())
-        .list(&ListParams::default())
-        .await?;
-    let heartbeat = |node: Node| {
-        let name = node.name_any();
-        Some((
-            node.spec?.provider_id?,
-            before.get(&name) != after.get(&name),
-        ))
-    };
-    Ok(nodes.into_iter().filter_map(heartbeat).collect())
 }

@@ -12,3 +12,4 @@ pub mod push;
 pub mod read;
 pub mod sites;
 pub mod terminal;
+pub mod workload;

@@ -78,6 +78,13 @@ pub const POOL: Kind = Kind::new(INFRASTRUCTURE, "v1beta1", "DCSIpHostnamePool")
 pub const BACKUP: Kind = Kind::new(operations::GROUP, "v1alpha1", "EtcdBackup");
 /// The kind of add-ons.
 pub const RESOURCE_SET: Kind = Kind::new(ADD_ONS, "v1beta2", "ClusterResourceSet");
+/// The kind of control planes.
+pub const CONTROL_PLANE: Kind = Kind::new(
+    "controlplane.cluster.x-k8s.io",
+    "v1beta2",
+    "KubeadmControlPlane",
+);
+const MACHINE_SET: Kind = Kind::new(CORE, "v1beta2", "MachineSet");
 const CONFIG: Kind = Kind::new(BOOTSTRAP, "v1beta2", "KubeadmConfig");
 const CONFIG_TEMPLATE: Kind = Kind::new(BOOTSTRAP, "v1beta2", "KubeadmConfigTemplate");
 const MACHINE_TEMPLATE: Kind = Kind::new(INFRASTRUCTURE, "v1beta1", "DCSMachineTemplate");
@@ -88,17 +95,15 @@ pub const COMMON: [Kind; 8] = [
     MACHINE,
     Kind::new(CORE, "v1beta2", "MachineDeployment"),
     Kind::new(CORE, "v1beta2", "MachineHealthCheck"),
-    Kind::new(
-        "controlplane.cluster.x-k8s.io",
-        "v1beta2",
-        "KubeadmControlPlane",
-    ),
+    CONTROL_PLANE,
     DCS_CLUSTER,
     Kind::new(INFRASTRUCTURE, "v1beta1", "DCSMachine"),
     POOL,
 ];
 /// Further kinds for `describe` and `why`.
-pub const OWNERS: [Kind; 2] = [Kind::new(CORE, "v1beta2", "MachineSet"), CONFIG];
+pub const OWNERS: [Kind; 2] = [MACHINE_SET, CONFIG];
+/// Further kinds for `clusters`.
+pub const OVERVIEW: [Kind; 3] = [MACHINE_SET, CONFIG, BACKUP];
 /// Further kinds for `doctor`.
 pub const DOCTOR: [Kind; 2] = [MACHINE_TEMPLATE, BACKUP];
 

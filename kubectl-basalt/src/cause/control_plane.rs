@@ -11,6 +11,15 @@ use crate::{
 };
 
 impl Explainer<'_> {
+    pub(super) fn nearly_full_etcd(&self, view: &ClusterView<'_>) -> Option<Finding> {
+        let control_plane = view.control_plane()?;
+        Some(self.finding(
+            control_plane,
+            &condition(control_plane, "EtcdNearlyFull")?,
+            None,
+        ))
+    }
+
     /// Reports a running rotation of credentials. Each change of a Machine counts as its progress.
     pub(super) fn rotation(&self, view: &ClusterView<'_>) -> Option<Finding> {
         let group = view.groups.iter().find(|group| group.is_control_plane)?;

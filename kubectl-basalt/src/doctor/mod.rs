@@ -1,5 +1,6 @@
 //! Checks a management cluster for problems that have not stopped anything yet.
 
+mod ages;
 mod clusters;
 pub mod etcd;
 mod installation;
@@ -92,6 +93,7 @@ impl Diagnosis {
         let mut outcomes = check_installation(objects, facts);
         outcomes.extend(check_clusters(objects, facts));
         outcomes.extend(check_changes(objects));
+        outcomes.extend(check_ages(objects, facts.now));
         outcomes.push(check_pod_networks(objects, facts));
         outcomes.extend(check_sites(facts.sites.as_ref()));
         let ids: Vec<_> = outcomes
@@ -115,10 +117,12 @@ impl Diagnosis {
     /// Returns the exit code: 0 without failures, 1 with failures, 2 if something could not be
     /// read.
     pub fn exit_code(&self) -> u8 {
-        let has_failed = self
-            .checks
-            .iter()
-            .any(|check| check.level == Level::Failure);
+        self.exit_code_from(Level::Failure)
+    }
+
+    /// Like [`Self::exit_code`], with all results from a level on as failures.
+    pub fn exit_code_from(&self, level: Level) -> u8 {
+        let has_failed = self.checks.iter().any(|check| check.level >= level);
         match (has_failed, self.unreadable.is_empty()) {
             (true, _) => 1,
             (false, true) => 0,
@@ -311,11 +315,7 @@ fn check_installation<'a>(objects: &Objects, facts: &Facts) -> Vec<Outcome<'a>> 
 
 fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
     const CONTROL_PLANES: &str = "kubeadmcontrolplanes";
-    let mut views: Vec<_> = objects
-        .of_kind("Cluster")
-        .map(|cluster| ClusterView::new(objects, cluster))
-        .collect();
-    views.sort_by_key(|view| (view.object.namespace(), view.object.name_any()));
+    let views = ClusterView::all(objects);
     let each =
         |id, check: &dyn Fn(&ClusterView<'_>) -> Option<Finding>| check_each(id, &views, check);
     let members = |view: &ClusterView<'_>| {
@@ -404,10 +404,7 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
 
 /// Checks for changes that have not reached a cluster, although no condition reports that.
 fn check_changes(objects: &Objects) -> [Outcome<'_>; 3] {
-    let views: Vec<_> = objects
-        .of_kind("Cluster")
-        .map(|cluster| ClusterView::new(objects, cluster))
-        .collect();
+    let views = ClusterView::all(objects);
     [
         check_each("outdated", &views, &|view| {
             clusters::outdated(objects, view)
@@ -427,6 +424,21 @@ fn check_changes(objects: &Objects) -> [Outcome<'_>; 3] {
         check_each("power-cut", &views, &keepalived::fragile)
             .needs(&["clusters", "dcsclusters", "machines", "dcsmachines"])
             .otherwise("no machine has a keepalived that fails after a power cut"),
+    ]
+}
+
+fn check_ages(objects: &Objects, now: Timestamp) -> [Outcome<'_>; 3] {
+    let views = ClusterView::all(objects);
+    [
+        check_each("support", &views, &|view| ages::support(view, now))
+            .needs(&["clusters", "machines"])
+            .otherwise("no version of Kubernetes is known to lose its support within 90 days"),
+        check_each("node-image", &views, &|view| ages::node_image(view, now))
+            .needs(&["clusters", "machines", "dcsmachines"])
+            .otherwise("no VM template has a build ID that is older than 90 days"),
+        check_each("etcd-size", &views, &ages::etcd_size)
+            .needs(&["clusters", "kubeadmcontrolplanes"])
+            .otherwise("no control plane reports an etcd at 80 % of its quota"),
     ]
 }
 
@@ -471,10 +483,7 @@ fn check_pod_networks<'a>(objects: &'a Objects, facts: &Facts) -> Outcome<'a> {
     let Some(surveys) = &facts.pod_networks else {
         return Outcome::of(ID, skip("use --pod-network to send packets between pods"));
     };
-    let views: Vec<_> = objects
-        .of_kind("Cluster")
-        .map(|cluster| ClusterView::new(objects, cluster))
-        .collect();
+    let views = ClusterView::all(objects);
     check_each(ID, &views, &|view| {
         pod_network::finding(surveys.get(&ObjectReference::of(view.object))?)
     })

@@ -29,7 +29,7 @@ pub(super) fn render(flags: &Flags, settings: &Settings, additions: &Additions) 
     let network = &settings.network;
     [
         cluster(flags, settings),
-        optional_variables(flags, network, additions),
+        optional_variables(flags, settings, additions),
         flags
             .volumes_gb
             .map(|total| volumes_variable(total, settings))
@@ -135,7 +135,7 @@ spec:
     )
 }
 
-fn optional_variables(flags: &Flags, network: &Network, additions: &Additions) -> String {
+fn optional_variables(flags: &Flags, settings: &Settings, additions: &Additions) -> String {
     let mut text = String::new();
     if additions.control_plane_ha {
         text += "    - name: controlPlaneHA # One host runs one of these VMs.\n      value: true\n";
@@ -152,14 +152,18 @@ fn optional_variables(flags: &Flags, network: &Network, additions: &Additions) -
             text += &format!("    - name: {variable}\n      value: {}\n", scalar(value));
         }
     }
-    if !network.time_servers.is_empty() {
-        text += "    - name: timeServers\n      value:\n";
-        text.extend(
-            network
-                .time_servers
-                .iter()
-                .map(|server| format!("      - {}\n", scalar(server))),
-        );
+    for (variable, values) in [
+        ("timeServers", &settings.network.time_servers),
+        ("sshKeys", &settings.ssh_keys),
+    ] {
+        if !values.is_empty() {
+            text += &format!("    - name: {variable}\n      value:\n");
+            text.extend(
+                values
+                    .iter()
+                    .map(|value| format!("      - {}\n", scalar(value))),
+            );
+        }
     }
     text
 }

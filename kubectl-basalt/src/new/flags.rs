@@ -76,6 +76,10 @@ pub struct Flags {
     /// Secret with the login of the nodes at that registry
     #[arg(long, value_name = "NAME")]
     pub registry_login_secret: Option<String>,
+    /// File with public SSH keys of the user `boot`, a key itself, or '' for none. Some runbooks need
+    /// that login, and it cannot be added to a cluster that is down
+    #[arg(long, value_name = "FILE")]
+    pub ssh_key: Option<String>,
     /// Number of control plane machines, which must be odd
     #[arg(long, value_name = "NUMBER", default_value_t = 3)]
     pub control_plane: u16,

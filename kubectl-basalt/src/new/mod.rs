@@ -6,6 +6,7 @@ mod interview;
 mod model;
 mod registry;
 mod settings;
+mod ssh;
 
 use anyhow::Result;
 

@@ -90,6 +90,14 @@ impl Model {
                 .find(|listed| listed["kubernetes"] == **version);
             flags.vm_template = listed.and_then(|listed| owned(&listed["vmTemplate"]));
         }
+        let keys: Vec<_> = items(self.variable("sshKeys"))
+            .iter()
+            .filter_map(Value::as_str)
+            .collect();
+        fill(
+            &mut flags.ssh_key,
+            (!keys.is_empty()).then(|| keys.join("\n")),
+        );
         self.complete_placement(&mut flags);
         self.complete_network(&mut flags);
         flags

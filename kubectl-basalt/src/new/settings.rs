@@ -12,6 +12,7 @@ use ipnet::Ipv4Net;
 use super::{
     flags::Flags,
     interview::{Interview, Question},
+    ssh,
 };
 use crate::{
     addresses,
@@ -24,6 +25,7 @@ pub(super) struct Settings {
     /// The fields of the variable `placement`.
     pub placement: Vec<(&'static str, String)>,
     pub network: Network,
+    pub ssh_keys: Vec<String>,
 }
 
 pub(super) struct Network {
@@ -70,12 +72,14 @@ impl Settings {
         )?;
         let placement = placement(interview, flags, inventory)?;
         let network = network(interview, flags)?;
+        let ssh_keys = ssh::keys(interview, flags)?;
         interview.check()?;
         Ok(Self {
             vm_template,
             version,
             placement,
             network,
+            ssh_keys,
         })
     }
 

@@ -6,6 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use crypto::pki::{EncryptionAlgorithm, generate_ca};
 use jiff::{SignedDuration, Timestamp};
 use kubectl_basalt::{
+    cause::Explainer,
     cluster::MACHINE_RECORD,
     doctor::{
         Diagnosis, Facts, Level,
@@ -15,6 +16,8 @@ use kubectl_basalt::{
     },
     object::{ListError, Objects},
     orphans,
+    overview::{self, Overview},
+    registry::Registry,
 };
 use serde_json::{Value, json};
 
@@ -677,4 +680,58 @@ fn names_machines_whose_keepalived_fails_now_or_after_a_power_cut() {
         warnings(None, json!({}), "True").is_empty(),
         "a pod of the user"
     );
+}
+
+/// Makes the cluster old, and its etcd nearly full.
+fn age(all: &mut [Value]) {
+    let message = "Etcd uses at least 85 % of its quota of 2048 MiB";
+    all[2]["status"]["conditions"] = json!([{"type": "EtcdNearlyFull", "status": "True", "reason": "NearlyFull", "message": message}]);
+    all[2]["metadata"]["annotations"][cluster_api::readings::ANNOTATION] =
+        json!({"etcd": {"usedPercent": 85, "quotaBytes": 1_u64 << 31}})
+            .to_string()
+            .into();
+    all[3]["spec"]["version"] = "v1.20.1".into();
+    all[4]["spec"]["vmTemplateName"] = "node-v1.20.1-20251001-000000-verified".into();
+}
+
+#[test]
+fn what_ages_is_a_warning_that_only_a_strict_run_fails_for() {
+    let facts = Facts {
+        now: NOW.parse().unwrap(),
+        ..Facts::default()
+    };
+    let diagnosis = Diagnosis::new(&objects(|all| age(all)), &facts);
+    let warnings = diagnosis
+        .checks
+        .iter()
+        .filter(|check| check.level >= Level::Warning);
+    let ids: Vec<_> = warnings.map(|check| check.id).collect();
+    assert_eq!(ids, ["support", "node-image", "etcd-size"]);
+    assert_eq!(
+        (
+            diagnosis.exit_code(),
+            diagnosis.exit_code_from(Level::Warning)
+        ),
+        (0, 1)
+    );
+    assert_eq!(
+        Diagnosis::new(&objects(|_| ()), &facts).exit_code_from(Level::Warning),
+        0
+    );
+}
+
+#[test]
+fn the_overview_shows_what_ages_and_a_dash_for_what_is_unknown() {
+    let now = NOW.parse().unwrap();
+    let explainer = Explainer {
+        registry: &Registry::load().unwrap(),
+        now,
+    };
+    let overview = Overview {
+        clusters: overview::lines(&objects(|all| age(all)), explainer),
+        unreadable: Vec::new(),
+        stopped_providers: Vec::new(),
+    };
+    let json = serde_json::to_string_pretty(&overview).unwrap();
+    insta::assert_snapshot!(overview.to_text(now) + &json);
 }

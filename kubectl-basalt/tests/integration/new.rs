@@ -65,6 +65,18 @@ fn volumes_get_the_storage_of_the_machines() {
 }
 
 #[test]
+fn the_key_in_a_file_becomes_the_variable() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, "ssh-ed25519 AAAAC3 #1: laptop\r\n").unwrap();
+    let given = flags(&format!("{NETWORK} --ssh-key {}", key.path().display()));
+    let cluster = &manifest::documents(&file(&given, &inventory(), None).unwrap()).unwrap()[0];
+    let variables = cluster["spec"]["topology"]["variables"].as_array().unwrap();
+    assert!(
+        variables.contains(&json!({"name": "sshKeys", "value": ["ssh-ed25519 AAAAC3 #1: laptop"]}))
+    );
+}
+
+#[test]
 fn names_all_missing_flags_at_once() {
     let site = Inventory {
         folders: Some(vec!["a".into(), "b".into()]),
@@ -77,7 +89,7 @@ fn names_all_missing_flags_at_once() {
 fn asks_again_after_a_wrong_answer() {
     let mut site = inventory();
     site.folders = Some(vec!["other".into(), "kubernetes".into()]);
-    let mut answers = ["", "kubernets", " 2\r", ""].into_iter();
+    let mut answers = ["", "kubernets", " 2\r", "", ""].into_iter();
     let mut problems = Vec::new();
     let mut ask = |_: &Question<'_>, problem: Option<&str>| {
         problems.extend(problem.map(str::to_owned));

@@ -43,6 +43,7 @@ const OTHER_NAMES: &[&str] = &[
     "ClusterResourceSetBinding",
     "ControlPlaneInitialized",
     "ControlPlaneKubeletLocalMode",
+    "ControlPlaneMetrics",
     "DCSMachineTemplate",
     "EtcdCA",
     "EtcdClient",

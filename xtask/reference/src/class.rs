@@ -14,8 +14,10 @@ const INTRODUCTION: &str = "\
 The [file of a cluster](../clusters.md) sets these variables of `basalt-v1`. A group can override
 those that replace *all machines* or *workers*; only the machines whose value changes are replaced.
 
-| Variable | Type | Default | A change replaces | Description |
-|---|---|---|---|---|
+Beside the limits in the table, all [bootstrap data](../boot-data.md) of one machine must fit into 1 MiB.
+
+| Variable | Type | Limits | Default | A change replaces | Description |
+|---|---|---|---|---|---|
 ";
 
 /// Returns the page for the spec of the class.
@@ -47,8 +49,9 @@ fn rows(path: &str, schema: &Value, is_required: bool, replaces: &str) -> String
     };
     let description = cell(schema["description"].as_str().unwrap_or_default());
     let mut text = format!(
-        "| `{path}` | {} | {default} | {replaces} | {description} |\n",
-        type_of(schema)
+        "| `{path}` | {} | {} | {default} | {replaces} | {description} |\n",
+        type_of(schema),
+        limits(schema).join(", ")
     );
     let (separator, object) = schema
         .get("items")
@@ -60,6 +63,31 @@ fn rows(path: &str, schema: &Value, is_required: bool, replaces: &str) -> String
         text += &rows(&format!("{path}{separator}{name}"), field, is_required, "");
     }
     text
+}
+
+fn limits(schema: &Value) -> Vec<String> {
+    let mut found = Vec::new();
+    for (key, before, after) in [
+        ("minimum", "at least ", ""),
+        ("maximum", "at most ", ""),
+        ("maxItems", "", " items"),
+        ("maxProperties", "", " entries"),
+        ("maxLength", "", " characters"),
+    ] {
+        found.extend(
+            schema
+                .get(key)
+                .map(|limit| format!("{before}{limit}{after}")),
+        );
+    }
+    let inner = schema.get("items").or(schema.get("additionalProperties"));
+    found.extend(
+        inner
+            .into_iter()
+            .flat_map(limits)
+            .map(|limit| format!("each {limit}")),
+    );
+    found
 }
 
 fn type_of(schema: &Value) -> String {

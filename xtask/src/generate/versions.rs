@@ -135,6 +135,19 @@ correct that minor version. The others publish none.
     page
 }
 
+/// Returns the minor versions of Kubernetes with the ends of their support, for the plugin.
+pub fn support(pins: &[Pin]) -> String {
+    let of_kubernetes = pins.iter().filter(|pin| pin.module == "k8s.io/kubernetes");
+    let line = |pin: &Pin| {
+        Some(format!(
+            "{} {}\n",
+            series(&pin.version),
+            pin.support_ends.as_ref()?
+        ))
+    };
+    of_kubernetes.filter_map(line).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,10 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use environment::{
     Environment,
     cluster::{NAMESPACE, Role, Shape},
+    process,
     providers::CORE,
     steps,
 };
@@ -19,7 +20,7 @@ use kube::Client;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::json;
-use tokio::{sync::Semaphore, task::JoinSet};
+use tokio::{process::Command, sync::Semaphore, task::JoinSet};
 use xtask::{
     fleet::Options,
     progress::{Count, Progress},
@@ -46,6 +47,8 @@ pub const UPGRADE: &str = "upgrade";
 const CONCURRENT_CHANGES: usize = 8;
 /// Number of unrelated Secrets that are created at the same time.
 const CONCURRENT_SECRETS: usize = 32;
+/// Number of times that the list of all clusters is measured.
+const LISTINGS: usize = 5;
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 const SAMPLE_PERIOD: Duration = Duration::from_secs(2);
 /// The fleet is idle if the providers write nothing for this time. They delay some changes of a
@@ -101,6 +104,7 @@ pub async fn run(
     fleet
         .idle(Duration::from_secs(u64::from(options.idle)))
         .await?;
+    list_clusters(fleet.environment, all.len(), progress).await?;
     if options.short {
         return Ok(());
     }
@@ -134,6 +138,31 @@ pub async fn run(
         })
         .await?;
     fleet.clean_up().await
+}
+
+/// Prints the times of `kubectl basalt clusters`, beside those of `kubectl get` for two of its kinds.
+async fn list_clusters(environment: &Environment, count: usize, progress: &Progress) -> Result<()> {
+    let plugin = environment.inputs.binaries.join("kubectl-basalt");
+    let kubectl = environment.toolchain.join("kubectl");
+    for (program, arguments) in [
+        (plugin, &["clusters"][..]),
+        (kubectl, &["get", "clusters,machines"]),
+    ] {
+        let mut seconds = Vec::new();
+        for _ in 0..LISTINGS {
+            let mut command = Command::new(&program);
+            command
+                .args(arguments)
+                .arg("--all-namespaces")
+                .env("KUBECONFIG", &environment.management.kubeconfig);
+            let started = Instant::now();
+            let output = process::output(&mut command, None).await?;
+            seconds.push(started.elapsed().as_secs_f64());
+            ensure!(output.lines().count() > count, "a cluster is not listed");
+        }
+        progress.line(format!("{}: {seconds:.2?} s", arguments.join(" ")));
+    }
+    Ok(())
 }
 
 struct Fleet<'a> {

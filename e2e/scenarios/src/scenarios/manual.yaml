@@ -13,6 +13,10 @@
   skip: The commands need real nodes. The scenarios of the installer run them.
 - page: docs/rescue.md
   skip: The commands need real nodes. The scenarios of the installer run them.
+- page: docs/stop-and-start.md
+  skip: The commands need real nodes. The scenario in which two clusters outlast a stop runs them.
+- page: docs/logins.md
+  skip: The commands need real nodes. The scenario in which two clusters outlast a stop runs them.
 - page: docs/networking.md
   skip: The command needs real nodes. The installer's scenario at a site that refuses every guess runs it.
 - page: docs/install.md
@@ -63,4 +67,4 @@
     The commands are for clusters with a failure, and most of them run on their machines. The scenarios in recovery/ run
     those for a lost quorum, control plane and management cluster. Those in outages/ run the commands for a
     shutdown, a power cut and the maintenance of a host, those in guards/ for a dead host, virtual_address.rs for a
-    lost address, and installer/lossless.rs for a full etcd.
+    lost address, and those in installer/ for a full etcd.

@@ -748,6 +748,17 @@ pub const SCENARIOS: &[Scenario] = &[
         },
     },
     Scenario {
+        name: "installer: two clusters outlast a stop, a power cut and a full etcd",
+        clusters: &[],
+        variants: &[installer::VOLUMES],
+        function: |context| {
+            Box::pin(installer::whole_site::run(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
         name: "neighbours: Prometheus evaluates the alerts and the dashboard",
         clusters: &[Cluster {
             index: 89,

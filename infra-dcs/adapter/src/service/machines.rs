@@ -311,6 +311,7 @@ fn translate(vm: wire::Vm, boot_media: String) -> Machine {
         sequence: nic.sequence_num.unwrap_or_default(),
     };
     let disks = disk_order::sorted(&vm).into_iter().map(disk).collect();
+    let tools_running = vm.are_tools_running();
     let folder_urn = vm
         .params
         .and_then(|params| params.parent_obj_urn)
@@ -338,7 +339,7 @@ fn translate(vm: wire::Vm, boot_media: String) -> Machine {
             .map(nic)
             .collect(),
         boot_media,
-        tools_running: vm.pv_driver_status.as_deref() == Some("running"),
+        tools_running,
         is_template: vm.is_template == Some(true),
         folder_urn,
     }

@@ -179,6 +179,13 @@ pub struct Vm {
     pub vm_config: VmConfig,
 }
 
+impl Vm {
+    /// Whether the guest tools run, without which the site cannot shut the VM down.
+    pub fn are_tools_running(&self) -> bool {
+        self.pv_driver_status.as_deref() == Some("running")
+    }
+}
+
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[allow(missing_docs)]

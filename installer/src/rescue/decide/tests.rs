@@ -8,11 +8,7 @@ use super::{
     Server::{Silent, Unreachable, WithoutCluster, WithoutProviders, Working},
     *,
 };
-use crate::{
-    probe::Ports,
-    rescue::facts::{Machine, Tried},
-    vms::Item,
-};
+use crate::{host::Machine, probe::Ports, rescue::facts::Tried, vms::Item};
 
 const OLD: Request<'static> = Request::Snapshot("old");
 const LETTERS: &str = "qfmknsudxeEoar";
@@ -37,6 +33,7 @@ fn host(index: usize, letter: char, is_control_plane: Option<bool>) -> Host {
         status,
         mark: None,
         addresses: Vec::new(),
+        are_tools_running: false,
     });
     let machine = is_control_plane.map(|is_control_plane| Machine {
         name,

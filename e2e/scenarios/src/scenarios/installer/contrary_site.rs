@@ -70,7 +70,7 @@ fn faults() -> Vec<Value> {
 async fn play(workstation: &Workstation<'_>) -> Result<()> {
     workstation
         .run(
-            "tar --extract --file basalt-bundle.tar.gz; ls basalt-bundle/node-image/*.qcow2
+            "tar --extract --file basalt-bundle.tar.gz; test -s basalt-bundle/node-image/*.qcow2
              basalt-bundle/basalt-install init prod --control-plane 1 --workers 1",
         )
         .await?;
@@ -213,10 +213,13 @@ async fn is_rescued(workstation: &Workstation<'_>) -> Result<()> {
     );
     shell(workstation, "kubectl basalt backup prod").await?;
     delete_in_portal(workstation, &vms(workstation, "prod-cp", "name").await?).await?;
+    workstation
+        .run("tar --create --file kept.tar prod/{site,cluster}.yaml prod/private/backup.key")
+        .await?;
+    fs::rename(workstation.home.join("prod"), workstation.home.join("lost"))?;
     let commands = format!(
-        "mv prod lost; mkdir --parents prod/private
-         cp lost/cluster.yaml prod; cp lost/private/backup.key prod/private
-         sed '/^  cifs:/,+2d' lost/site.yaml > prod/site.yaml
+        "tar --extract --file kept.tar
+         sed --in-place '/^  cifs:/,+2d' prod/site.yaml
          {RESCUE}"
     );
     workstation.run(&commands).await?;

@@ -5,7 +5,6 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use environment::{Environment, process, steps::run_in_guest, wait};
-use kube::api::{DeleteParams, ListParams, PostParams};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -13,17 +12,13 @@ use xtask::progress::Progress;
 
 use super::{
     kills::kill_at,
-    records::Records,
+    records::{Records, SMALL_ETCD},
     steps::{DOWN, RESCUE, TIMEOUT, UP, ensure_data_of_snapshot, shell, take_snapshot, vms},
     workstation::{USER, Workstation, ensure_no_processes},
 };
 use crate::scenarios::{manual, outages::in_portal, private_registry::Login, seeds};
 
 const SUBNET: u8 = 247;
-/// A quota that a test can fill.
-const SMALL_ETCD: &str = "    variables:
-    - {name: controlPlaneArguments, value: {etcd: {quota-backend-bytes: '134217728'}}}
-";
 /// A stopped kubelet restarts nothing.
 const HANG: &str = "pkill -STOP --exact kubelet; pkill -STOP --exact kube-apiserver";
 /// The servers read their certificates again by themselves.
@@ -66,7 +61,7 @@ const CASES: [Case; 10] = [
 pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
     let workstation = &Workstation::new(environment, SUBNET, Login::Token, progress).await?;
     workstation
-        .run("tar --extract --file basalt-bundle.tar.gz; basalt-bundle/basalt-install init prod")
+        .run("tar --extract --file basalt-bundle.tar.gz; basalt-bundle/basalt-install init prod --ssh-key ''")
         .await?;
     let file = workstation.home.join("prod/cluster.yaml");
     fs::write(
@@ -187,34 +182,15 @@ async fn unlisted_vms(workstation: &Workstation<'_>) -> Result<()> {
 
 /// The runbook is for other clusters, but works in this one too.
 async fn full_etcd(workstation: &Workstation<'_>, records: &Records) -> Result<()> {
-    fill_etcd(records).await?;
+    records.fill_etcd().await?;
+    records.delete_filling().await?;
     let page = manual::read("docs/runbooks.md")?;
     let runbook = manual::blocks(&page).find(|(_, block)| block.contains("etcdctl defrag"));
     shell(workstation, runbook.context("the runbook is missing")?.1).await?;
     records.check().await?;
-    fill_etcd(records).await?;
+    records.fill_etcd().await?;
+    records.delete_filling().await?;
     rescue_in_place(workstation, &["alarm NOSPACE", "Compact and defragment"]).await
-}
-
-/// The owner deletes what has filled etcd, which still works.
-async fn fill_etcd(records: &Records) -> Result<()> {
-    let api = records.api()?;
-    let metadata = json!({"generateName": "filler-", "labels": {"filler": ""}});
-    let filler = json!({"metadata": metadata, "data": {"text": "x".repeat(900_000)}});
-    let filler = serde_json::from_value(filler)?;
-    wait::until(TIMEOUT, async || {
-        loop {
-            if let Err(error) = api.create(&PostParams::default(), &filler).await {
-                let error = error.to_string();
-                return Ok(wait::met(error.contains("space exceeded"), || error));
-            }
-        }
-    })
-    .await?;
-    let fillers = ListParams::default().labels("filler");
-    api.delete_collection(&DeleteParams::default(), &fillers)
-        .await?;
-    Ok(())
 }
 
 async fn expired_certificates(workstation: &Workstation<'_>) -> Result<()> {

@@ -14,6 +14,7 @@ mod share;
 mod steps;
 mod terminal;
 pub mod volumes;
+pub mod whole_site;
 mod workstation;
 pub mod years;
 

@@ -7,7 +7,7 @@ use environment::wait;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api, Client, Config, ResourceExt,
-    api::{ListParams, PostParams},
+    api::{DeleteParams, ListParams, PostParams},
     config::{KubeConfigOptions, Kubeconfig},
 };
 use parking_lot::Mutex;
@@ -16,6 +16,10 @@ use tokio::time::{sleep, timeout};
 
 use super::steps::TIMEOUT;
 
+/// A quota that a test can fill.
+pub const SMALL_ETCD: &str = "    variables:
+    - {name: controlPlaneArguments, value: {etcd: {quota-backend-bytes: '134217728'}}}
+";
 const INTERVAL: Duration = Duration::from_millis(500);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,7 +42,7 @@ impl Records {
     }
 
     /// Each call has a new connection, because the last one may end at a machine that is gone.
-    pub fn api(&self) -> Result<Api<ConfigMap>> {
+    fn api(&self) -> Result<Api<ConfigMap>> {
         Ok(Api::namespaced(
             Client::try_from(self.config.clone())?,
             "default",
@@ -63,6 +67,32 @@ impl Records {
             }
             sleep(INTERVAL).await;
         }
+    }
+
+    /// Writes large objects until etcd refuses them.
+    pub async fn fill_etcd(&self) -> Result<()> {
+        let api = self.api()?;
+        let metadata = json!({"generateName": "filler-", "labels": {"filler": ""}});
+        let filler = json!({"metadata": metadata, "data": {"text": "x".repeat(900_000)}});
+        let filler = serde_json::from_value(filler)?;
+        wait::until(TIMEOUT, async || {
+            loop {
+                if let Err(error) = api.create(&PostParams::default(), &filler).await {
+                    let error = error.to_string();
+                    return Ok(wait::met(error.contains("space exceeded"), || error));
+                }
+            }
+        })
+        .await
+    }
+
+    /// The owner deletes these objects, which still works.
+    pub async fn delete_filling(&self) -> Result<()> {
+        let fillers = ListParams::default().labels("filler");
+        self.api()?
+            .delete_collection(&DeleteParams::default(), &fillers)
+            .await?;
+        Ok(())
     }
 
     /// Fails unless the cluster accepts another record, and has all. Returns their number.

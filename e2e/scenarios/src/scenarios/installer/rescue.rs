@@ -108,7 +108,12 @@ async fn mistakes(workstation: &Workstation<'_>) -> Result<()> {
         workstation.is_refused(&run, &[expected]).await?;
     }
     let diagnosis = shell(workstation, "kubectl basalt doctor").await?;
-    ensure!(!diagnosis.contains("WARN"), "doctor has a warning");
+    // That check depends on today's date.
+    let mut warnings = diagnosis.lines().filter(|line| line.starts_with("WARN"));
+    ensure!(
+        warnings.all(|line| line.starts_with("WARN  support")),
+        "doctor has a warning"
+    );
     Ok(())
 }
 

@@ -22,7 +22,12 @@ pub async fn shell(workstation: &Workstation<'_>, commands: &str) -> Result<Stri
 
 /// Returns the block of `docs/installer.md` that has a text.
 pub fn block_with(text: &str) -> Result<String> {
-    let page = manual::read("docs/installer.md")?;
+    block_of("docs/installer.md", text)
+}
+
+/// Like [`block_with`], for any page.
+pub fn block_of(page: &str, text: &str) -> Result<String> {
+    let page = manual::read(page)?;
     let found = manual::blocks(&page).find(|(_, block)| block.contains(text));
     Ok(format!(
         ". prod/env\n{}",

@@ -36,6 +36,9 @@ const CIFS_SHARE: &str = "//nas.invalid/basalt";
 pub const CIFS_PASSWORD: &str = "Hosts@67890";
 pub const ARCHIVE: &str = "basalt-bundle.tar.gz";
 const NODE_IMAGE: &str = "basalt-node-";
+/// It has no private key.
+pub const SSH_KEY: &str =
+    "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA test";
 /// The user, whom no pod has.
 pub const USER: u32 = 4242;
 
@@ -88,6 +91,9 @@ impl<'a> Workstation<'a> {
         fs::write(dir.join("login.sh"), include_str!("login.sh"))?;
         let registry = Registry::start(network, login, &dir, progress).await?;
         fs::write(home.join("registry-ca.crt"), &registry.authorities)?;
+
+        fs::create_dir_all(home.join(".ssh"))?;
+        fs::write(home.join(".ssh/id_ed25519.pub"), SSH_KEY)?;
 
         let router = network.site_address();
         let [first, second] = network.prefix;

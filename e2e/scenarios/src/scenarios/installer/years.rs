@@ -226,23 +226,20 @@ async fn upgrade(workstation: &Workstation<'_>) -> Result<()> {
     Ok(())
 }
 
-/// All VMs of `prod` are deleted. `shop` is off, so it cannot be compared with its Nodes.
+/// All VMs of `prod` are deleted. `shop` is off, so it cannot be compared with its Nodes
+/// before the command starts it.
 async fn lost_beside_stopped_cluster(workstation: &Workstation<'_>) -> Result<()> {
     let environment = workstation.environment;
     let shop = change_after_snapshot(workstation).await?;
     let names = vms(workstation, "shop-", "name").await?;
     in_portal(environment, "power-off", &names).await?;
     delete_in_portal(workstation, &vms(workstation, "prod-", "name").await?).await?;
-    workstation
-        .is_refused(RESCUE, &["prod manages itself", "shop/shop stays paused"])
-        .await?;
-    in_portal(environment, "power-on", &names).await?;
-    wait::until_ok(TIMEOUT, async || {
-        workstation
-            .is_refused(RESCUE, &["shop/shop now matches its Nodes"])
-            .await
-    })
-    .await?;
+    let expected = [
+        "prod manages itself",
+        "STARTED   shop/shop",
+        "shop/shop now matches its Nodes",
+    ];
+    workstation.is_refused(RESCUE, &expected).await?;
     let resume = json!({"spec": {"paused": null}});
     workstation
         .kubectl(&format!(
