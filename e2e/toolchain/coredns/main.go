@@ -1,8 +1,10 @@
-// CoreDNS with only the plugins of the Corefile that kubeadm writes. The others need the SDKs of several clouds.
+// CoreDNS with only the plugins of the Corefile that kubeadm writes, and of the check of the pod network.
+// The others need the SDKs of several clouds.
 package main
 
 import (
 	"github.com/coredns/coredns/coremain"
+	_ "github.com/coredns/coredns/plugin/bind"
 	_ "github.com/coredns/coredns/plugin/cache"
 	_ "github.com/coredns/coredns/plugin/errors"
 	_ "github.com/coredns/coredns/plugin/forward"
@@ -13,6 +15,7 @@ import (
 	_ "github.com/coredns/coredns/plugin/metrics"
 	_ "github.com/coredns/coredns/plugin/ready"
 	_ "github.com/coredns/coredns/plugin/reload"
+	_ "github.com/coredns/coredns/plugin/whoami"
 )
 
 func main() {

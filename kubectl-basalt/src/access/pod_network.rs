@@ -5,7 +5,7 @@
 
 use std::{net::Ipv4Addr, time::Duration};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Service};
 use kube::{
@@ -188,17 +188,32 @@ async fn try_route(
     })
 }
 
+/// Waits until a pod answers by itself.
+async fn wait_for_start(pods: &Api<Pod>, name: &str, query: &[u8]) -> Result<()> {
+    let started = Instant::now();
+    while let Err(error) = ask_until(Duration::ZERO, pods, name, OWN_PORT, query).await {
+        let status = pods.get(name).await?.status.unwrap_or_default();
+        let mut containers = status.container_statuses.into_iter().flatten();
+        let state = containers.find_map(|container| container.state);
+        let state = state.unwrap_or_default();
+        if let Some(ended) = state.terminated {
+            let cause = ended.message.or(ended.reason).unwrap_or_default();
+            bail!("its Pod has ended: {}", cause.trim());
+        }
+        if started.elapsed() > START {
+            return Err(match state.waiting.and_then(|waiting| waiting.reason) {
+                Some(reason) => anyhow!("its Pod has not started: {reason}"),
+                None => anyhow!("cannot reach its Pod through the API server: {error}"),
+            });
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
 async fn lost_probes(pods: &Api<Pod>, name: &str, service: Ipv4Addr) -> Result<Vec<Probe>> {
     let small = query(service, 0);
-    if let Err(error) = ask_until(START, pods, name, OWN_PORT, &small).await {
-        let status = pods.get(name).await?.status.unwrap_or_default();
-        let mut states = status.container_statuses.into_iter().flatten();
-        let waiting = states.find_map(|container| container.state?.waiting?.reason);
-        return Err(match waiting {
-            Some(reason) => anyhow!("its Pod has not started: {reason}"),
-            None => error.context("cannot reach its Pod through the API server"),
-        });
-    }
+    wait_for_start(pods, name, &small).await?;
     let probes = PROBES.map(async |(probe, port)| {
         let padding = if probe == Probe::Large { PADDING } else { 0 };
         let answer = ask_until(PATIENCE, pods, name, port, &query(service, padding)).await;
@@ -236,6 +251,7 @@ fn pod(node: &str, server: &Server, service: Ipv4Addr) -> Result<Pod> {
         "name": "coredns",
         "image": image,
         "args": ["-conf", "/etc/coredns/Corefile"],
+        "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": [{"name": "corefile", "mountPath": "/etc/coredns"}],
         "securityContext": {
             "allowPrivilegeEscalation": false,

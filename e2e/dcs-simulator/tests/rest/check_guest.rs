@@ -6,7 +6,7 @@ use dcs_adapter::check::{
     Finding, Severity, TrialOptions,
     create::{BootFormat, GuestOptions},
 };
-use dcs_proto::v1::OpenSessionRequest;
+use dcs_proto::{ATTACHMENTS_BEFORE_START, v1::OpenSessionRequest};
 use dcs_simulator::{Guests, site::inventory::SiteFile};
 use memory_guests::{Around, Settings};
 use reqwest::Method;
@@ -94,6 +94,27 @@ async fn fails_if_guest_ignores_its_medium() {
         "{problem}"
     );
     assert!(problem.contains("--boot-format cloud-config"), "{problem}");
+    client.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarts_guest_once_that_got_its_medium_late() {
+    let client = Client::new().await;
+    let fault = json!({
+        "path": "*/attachCdrom",
+        "times": ATTACHMENTS_BEFORE_START,
+        "fault": {"refuse": {"status": 400, "code": 19_999_999}},
+    });
+    client.control(Method::POST, "/faults", fault).await;
+    let found = check(&client, &options(&socket(), BootFormat::CloudConfig, 1)).await;
+    assert!(
+        has(&found, "attach medium", "while the VM is running"),
+        "{found:#?}"
+    );
+    let audit = client.control(Method::GET, "/audit", Value::Null).await;
+    let calls = audit.as_array().unwrap().iter();
+    let restarts = calls.filter(|call| call["path"].as_str().unwrap().ends_with("/reboot"));
+    assert_eq!(restarts.count(), 1);
     client.end().await;
 }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use guest_platform::iso;
+use guest_platform::{GuestSpec, iso};
 use rustix::mount::{MountFlags, mount, mount_bind, mount_bind_recursive};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,11 @@ pub enum Medium {
     Ignition(PathBuf),
     /// Directory with the content of a config drive.
     ConfigDrive(PathBuf),
+}
+
+/// Whether the VM cannot boot yet. The first boot of the node image waits for a medium.
+pub fn waits_for_medium(spec: &GuestSpec, vm_dir: &Path) -> bool {
+    spec.cdrom.is_none() && spec.image.starts_with("basalt-node-") && !vm_dir.join(DONE).exists()
 }
 
 /// Extracts an ISO image to an empty directory.
@@ -160,6 +165,8 @@ fn apply_ignition(image_root: &Path, vm_dir: &Path, root: &Path, document: &Path
             ])
             .args(["-log-to-stdout", &format!("-stage={stage}")])
             .env("IGNITION_CONFIG_FILE", "/run/config.ign")
+            // As in the node image.
+            .env("IGNITION_WRITE_AUTHORIZED_KEYS_FRAGMENT", "false")
             .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
         let output = command.output().context("cannot start chroot")?;
         let log = String::from_utf8_lossy(&output.stdout);

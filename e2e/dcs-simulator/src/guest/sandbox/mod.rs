@@ -92,6 +92,8 @@ struct Site {
     config: SandboxConfig,
     groups: SiteGroups,
     running: Mutex<HashMap<String, Arc<RunningVm>>>,
+    /// VMs that are powered on, and whose first boot waits for a medium.
+    waiting: Mutex<HashMap<String, GuestSpec>>,
     events: mpsc::Sender<GuestEvent>,
 }
 
@@ -127,6 +129,7 @@ impl SandboxGuests {
                 config,
                 groups,
                 running: Mutex::default(),
+                waiting: Mutex::default(),
                 events,
             }),
         })
@@ -175,6 +178,10 @@ impl Site {
     async fn power_on(self: &Arc<Self>, spec: GuestSpec) -> Result<(), GuestError> {
         let id = spec.id.clone();
         check_id(&id)?;
+        if first_boot::waits_for_medium(&spec, &self.vm_dir(&id)) {
+            self.waiting.lock().insert(id, spec);
+            return Ok(());
+        }
         let vm = Arc::new(RunningVm {
             init: watch::Sender::new(0),
             is_killed: AtomicBool::new(false),
@@ -374,6 +381,7 @@ impl Site {
     }
 
     async fn power_off(&self, id: &str, how: PowerOff) -> Result<(), GuestError> {
+        self.waiting.lock().remove(id);
         let vm = self.running.lock().get(id).cloned();
         let Some(vm) = vm else { return Ok(()) };
         let timeout = match how {
@@ -537,8 +545,23 @@ impl GuestPlatform for SandboxGuests {
         self.site.power_off(id, how).boxed()
     }
 
+    fn change_cdrom<'a>(
+        &'a self,
+        id: &'a str,
+        cdrom: Option<PathBuf>,
+    ) -> BoxFuture<'a, Result<(), GuestError>> {
+        let waiting = self.site.waiting.lock().remove(id);
+        match waiting {
+            Some(spec) => self.power_on(GuestSpec { cdrom, ..spec }),
+            None => std::future::ready(Ok(())).boxed(),
+        }
+    }
+
     fn change_disks<'a>(&'a self, spec: &'a GuestSpec) -> BoxFuture<'a, Result<(), GuestError>> {
         async move {
+            if let Some(waiting) = self.site.waiting.lock().get_mut(&spec.id) {
+                waiting.disks.clone_from(&spec.disks);
+            }
             let Some(vm) = self.site.running.lock().get(&spec.id).cloned() else {
                 return Ok(());
             };

@@ -10,7 +10,10 @@ use dcs_proto::{
 };
 use formats::trial::Step;
 use ipnet::Ipv4Net;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout},
+};
 use tonic::Request;
 
 use super::{
@@ -21,6 +24,9 @@ use super::{
 
 /// Timeout for connecting to the address.
 const CONNECT: Duration = Duration::from_secs(3);
+
+/// Time after which a guest is restarted that got its medium late, and whose tools report no address.
+const RESET_WITH_TOOLS: Duration = Duration::from_secs(120);
 
 /// Options of `check --create` for the guest.
 #[derive(Args, Clone, Default)]
@@ -163,16 +169,19 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         ))
     }
 
-    /// Waits until the guest has the address.
+    /// Waits until the guest has the address. A guest that may have looked for its medium before
+    /// it was attached gets one restart, as from the controller.
     pub(super) async fn wait_for_guest(
         &mut self,
         options: &GuestOptions,
         urn: &str,
+        mut is_medium_late: bool,
     ) -> Result<(), MachineError> {
         let Some(address) = options.address else {
             return Ok(());
         };
         self.begin(Step::BootGuest)?;
+        let mut booted = Instant::now();
         let port = options.probe_port;
         loop {
             let vm = self.read_vm(urn).await?;
@@ -188,7 +197,13 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
                 self.end(&format!(", the guest answers at {address}:{port}"));
                 return Ok(());
             }
-            if self.since.elapsed().as_secs() >= options.boot_timeout {
+            let is_overdue = booted.elapsed().as_secs() >= options.boot_timeout;
+            let has_booted = vm.tools_running && booted.elapsed() >= RESET_WITH_TOOLS;
+            if is_medium_late && (is_overdue || has_booted) {
+                self.reset_vm(urn).await?;
+                is_medium_late = false;
+                booted = Instant::now();
+            } else if is_overdue {
                 self.cure = Some(cure(options));
                 return Err(MachineError::new(
                     Reason::Unsupported,

@@ -130,7 +130,7 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
             request.started = true;
             self.attach_after_start(&request, guest).await?;
         }
-        self.wait_for_guest(guest, urn).await
+        self.wait_for_guest(guest, urn, request.started).await
     }
 
     async fn attach_before_start(

@@ -139,6 +139,17 @@ impl<R: FnMut(Finding)> Trial<'_, R> {
         Ok(vm)
     }
 
+    pub(super) async fn reset_vm(&mut self, urn: &str) -> Result<(), MachineError> {
+        let request = v1::ResetMachineRequest {
+            session: self.session.clone(),
+            urn: urn.to_owned(),
+            owner: Some(owner()),
+        };
+        self.finish(self.service.reset_machine(Request::new(request)).await)
+            .await
+            .map(drop)
+    }
+
     async fn move_to_folder(
         &mut self,
         plan: &v1::CreateMachineRequest,
