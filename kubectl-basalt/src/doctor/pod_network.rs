@@ -103,7 +103,7 @@ impl Survey {
             return Verdict::Unknown(self.unknown.join("; "));
         }
         Verdict::Works(format!(
-            "large packets and DNS queries pass from pods on {} nodes to other nodes",
+            "large packets and DNS queries pass between nodes; routes tried: {}",
             self.routes.len()
         ))
     }

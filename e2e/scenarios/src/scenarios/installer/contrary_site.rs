@@ -74,6 +74,7 @@ async fn play(workstation: &Workstation<'_>) -> Result<()> {
              basalt-bundle/basalt-install init prod --control-plane 1 --workers 1",
         )
         .await?;
+    replace(workstation, "provisioning: Thin", "provisioning: Thick")?;
     let edit = [
         "provisioning: Thin",
         "datastore: ds-san-1",
@@ -81,11 +82,8 @@ async fn play(workstation: &Workstation<'_>) -> Result<()> {
     ];
     workstation.is_refused(UP, &edit).await?;
     compare_report(workstation).await?;
-    replace(
-        workstation,
-        "datastoreCluster: dsc-kubernetes",
-        &format!("{}\n        {}", edit[0], edit[1]),
-    )?;
+    replace(workstation, "provisioning: Thick", edit[0])?;
+    replace(workstation, "datastoreCluster: dsc-kubernetes", edit[1])?;
     set(workstation, "disks", edit[2])?;
     set(workstation, "postKubeadmCommands", &format!("[{DIVIDE}]"))?;
 
