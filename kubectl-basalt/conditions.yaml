@@ -1447,7 +1447,17 @@ Machine:
       minutes: 5
       cause: Volumes are still attached to the Node.
       cure: Check the VolumeAttachments of the Node and the CSI driver.
-    WaitingForPreTerminateHook: {waits: others, cause: 'Before the VM is deleted, its etcd member has to be removed.'}
+    WaitingForPreTerminateHook:
+      waits: user
+      minutes: 2
+      cause: A hook blocks the deletion of the VM.
+      cure: >-
+        Wait for the controller that set the hook annotation in the message, or remove that annotation from the Machine.
+        Never remove kcp-cleanup, which protects etcd.
+      messages:
+        '(hooks: pre-terminate.delete.hook.machine.cluster.x-k8s.io/kcp-cleanup)':
+          waits: others
+          cause: Before the VM is deleted, its etcd member has to be removed.
     WaitingForInfrastructureDeletion: {waits: others, cause: The infrastructure object is being deleted.}
     WaitingForBootstrapDeletion: {waits: others, cause: The bootstrap configuration is being deleted.}
     DeletingNode: {waits: time, cause: The Node is being deleted.}
@@ -1503,12 +1513,12 @@ Cluster:
       cause: The ClusterClass has an error.
       cure: Read the conditions of the ClusterClass.
       withClass: Apply the file of the class in this namespace again, and read the conditions of the ClusterClass.
-    LifecycleHookBlocking:
+    LifecycleHookBlocking: &hook
       waits: user
-      cause: A runtime extension blocks the next step.
-      cure: Check the extension that the message names.
-    ClusterCreating: {waits: time, cause: The Cluster is being created.}
-    ClusterUpgrading: {waits: time, cause: The Cluster is being upgraded.}
+      cause: A hook blocks the next step.
+      cure: Check the runtime extension that the message names, or remove the annotation that it names from the Cluster.
+    ClusterCreating: {waits: time, cause: The Cluster is being created., messages: {hooks are blocking: *hook}}
+    ClusterUpgrading: {waits: time, cause: The Cluster is being upgraded., messages: {hooks are blocking: *hook}}
     ControlPlaneUpgradePending: {waits: others, cause: The control plane is upgraded later.}
     MachineDeploymentsCreatePending: {waits: others, cause: MachineDeployments are created later.}
     MachineDeploymentsUpgradePending: {waits: others, cause: The workers are upgraded after the control plane.}
@@ -1541,5 +1551,6 @@ MachineHealthCheck:
       cause: 'More Machines are unhealthy than the MachineHealthCheck permits, so none is replaced.'
       cure: Find and repair the common cause of the failures, or change remediation.triggerIf of the MachineHealthCheck.
       withClass: >-
-        Find and repair the common cause of the failures, or set healthCheck.remediation.triggerIf of the group in the
-        cluster's file.
+        Find and repair the common cause of the failures, or give the group a healthCheck with another
+        remediation.triggerIf in the cluster's file. It replaces that of the class, so copy all fields from the page
+        "Health checks".

@@ -447,7 +447,8 @@ pub struct Restore {
 
 #[derive(Args)]
 pub struct Doctor {
-    /// Check that the Secrets of the clusters exist. Their values are not read
+    /// Check that the Secrets of the clusters exist, and that no node has an outdated copy. Only the values that nodes
+    /// get as files or passwords are read
     #[arg(long)]
     pub secrets: bool,
     /// Let the provider's adapter check the sites: clock, DRS, datastores, hosts, and objects

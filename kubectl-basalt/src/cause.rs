@@ -550,6 +550,13 @@ impl Finding {
         }
     }
 
+    /// Whether the message names the pods, volumes or hooks for which a deleted Machine waits.
+    pub fn names_holders(&self) -> bool {
+        self.object.kind == "Machine"
+            && self.condition == "Deleting"
+            && [Actor::Workload, Actor::User].contains(&self.waits_for)
+    }
+
     fn is_about_placement(&self) -> bool {
         PLACEMENT.contains(&self.condition.as_str())
     }

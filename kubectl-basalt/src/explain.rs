@@ -9,13 +9,15 @@ use anyhow::{Context, Result, anyhow};
 use jiff::Timestamp;
 use kubectl_basalt::{
     access::{
+        add_ons,
         outage::OUTAGE,
         read::{self, Target},
         terminal::Lines,
     },
-    object::Objects,
+    cause::State,
+    object::{ObjectReference, Objects},
     registry::Registry,
-    report::Report,
+    report::{ClusterReport, Report},
     text,
     watch::{History, Sample, Verdict},
 };
@@ -34,9 +36,32 @@ struct Reading {
     unreadable: Option<String>,
 }
 
+impl Reading {
+    /// Asks the chosen clusters whether their add-ons run.
+    async fn add_add_ons(&mut self, target: &Target, is_chosen: fn(&ClusterReport) -> bool) {
+        let reports = self.report.iter_mut().flat_map(|all| &mut all.clusters);
+        let chosen: Vec<_> = reports
+            .filter(|report| is_chosen(report))
+            .filter_map(|report| {
+                let cluster = self
+                    .objects
+                    .get("Cluster", &report.namespace, &report.name)?;
+                Some((cluster, report))
+            })
+            .collect();
+        let clusters = chosen.iter().map(|(cluster, _)| *cluster);
+        let mut observed = add_ons::observe(&target.client, clusters).await;
+        for (cluster, report) in chosen {
+            let found = observed.remove(&ObjectReference::of(cluster));
+            report.set_add_ons(found.unwrap_or_default());
+        }
+    }
+}
+
 /// Prints the present state.
 pub async fn once(target: &Target, options: &Options, to_text: ToText) -> Result<u8> {
-    let reading = read(target, options, &Registry::load()?).await?;
+    let mut reading = read(target, options, &Registry::load()?).await?;
+    reading.add_add_ons(target, |_| true).await;
     print(target, options, reading.report.as_ref(), to_text)
 }
 
@@ -49,7 +74,11 @@ pub async fn watch(target: &Target, options: &Options) -> Result<u8> {
     }
     let mut lines = Lines::start();
     let mut history = History::default();
-    while let Some(report) = &reading.report {
+    loop {
+        // A cluster that is still changing can be slow to answer, and its pods are moving.
+        let is_done = |cluster: &ClusterReport| cluster.explanation.state == State::Done;
+        reading.add_add_ons(target, is_done).await;
+        let Some(report) = &reading.report else { break };
         let sample = Sample::new(&reading.objects, report, Timestamp::now());
         let unchanged_for = history.add(&sample, Instant::now());
         match sample.verdict(unchanged_for) {

@@ -26,6 +26,7 @@ pub mod orphans;
 pub mod outdated;
 pub mod overview;
 pub mod plan;
+mod pods;
 pub mod providers;
 pub mod recovery;
 pub mod registry;

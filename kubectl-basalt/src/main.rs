@@ -27,12 +27,12 @@ use clap::Parser;
 use jiff::Timestamp;
 use kubectl_basalt::{
     access::{
-        adapter, expiry, outage,
+        adapter, add_ons, expiry, outage,
         read::{self, Target},
-        sites,
+        secrets, sites,
     },
     cause::Explainer,
-    doctor::{Diagnosis, Facts, Level, required_secrets},
+    doctor::{Diagnosis, Facts, Level},
     object::Objects,
     overview::{self, Overview},
     registry::Registry,
@@ -151,12 +151,13 @@ async fn doctor(connection: &Target, options: &Doctor) -> Result<u8> {
         missing_rights: rights::missing(client, &objects, namespace).await.ok(),
         list_errors: [listed.errors, installed.errors].concat(),
         missing_details: details.errors,
+        add_ons: add_ons::observe(client, objects.of_kind("Cluster")).await,
         ..Facts::default()
     };
     if options.secrets {
-        match read::missing_secrets(client, required_secrets(&objects)).await {
-            Ok(secrets) => facts.missing_secrets = Some(secrets),
-            Err(error) => facts.unreadable.push(error),
+        match secrets::read(client, &objects).await {
+            Ok(stored) => facts.secrets = Some(stored),
+            Err(error) => facts.unreadable.push(format!("{error:#}")),
         }
     }
     if options.sites {

@@ -81,17 +81,21 @@ fn of_group(objects: &Objects, group: &Group<'_>) -> Option<Outdated> {
             }
         }
     }
-    let command = format!(
-        "clusterctl alpha rollout restart {}/{} --namespace {}",
-        kind(owner).to_lowercase(),
-        owner.name_any(),
-        owner.namespace()?
-    );
     (!machines.is_empty()).then_some(Outdated {
         machines,
         templates,
-        command,
+        command: restart_command(owner),
     })
+}
+
+/// Returns the command that replaces the Machines of a control plane or a `MachineDeployment`.
+pub fn restart_command(owner: &DynamicObject) -> String {
+    format!(
+        "clusterctl alpha rollout restart {}/{} --namespace {}",
+        kind(owner).to_lowercase(),
+        owner.name_any(),
+        owner.namespace().unwrap_or_default()
+    )
 }
 
 fn differs(clone: &DynamicObject, template: &DynamicObject) -> bool {

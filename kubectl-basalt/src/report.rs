@@ -1,13 +1,16 @@
 //! The result for all requested clusters, in the format of `--output json`.
 
+use dcs_api::add_ons::NETWORK_POLICIES;
 use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
 use serde::Serialize;
 
 use crate::{
+    add_ons::running::{self, Observed},
     cause::{Explainer, Explanation, Finding, State},
     class,
     cluster::{ClusterView, Group},
+    network_policies::NetworkPolicies,
     object::{ObjectReference, Objects, kind},
     outdated::{self, Outdated},
     providers::StoppedProvider,
@@ -40,11 +43,33 @@ pub struct ClusterReport {
     /// Machines that differ from their edited template. They do not affect the state.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outdated: Vec<Outdated>,
+    /// Its add-ons, if the workload cluster was asked. They do not affect the state.
+    #[serde(rename = "addOns", skip_serializing_if = "Vec::is_empty")]
+    pub add_ons: Vec<Observed>,
     /// Whether Cluster API derives the other objects from a ClusterClass whose variables are unknown.
     #[serde(skip)]
     pub has_other_class: bool,
     /// Summary of the objects.
     pub tree: Tree,
+}
+
+impl ClusterReport {
+    /// Adds what was seen of its add-ons.
+    pub fn set_add_ons(&mut self, observed: Vec<Observed>) {
+        let is_enforcing = |add_on: &Observed| {
+            add_on.name == NETWORK_POLICIES.name && add_on.state == running::State::Installed
+        };
+        if observed.iter().any(is_enforcing) {
+            self.tree.network_policies = Some(NetworkPolicies::Installed);
+        }
+        self.add_ons = observed;
+    }
+
+    /// Returns the add-ons that were not seen to run.
+    pub fn unconfirmed_add_ons(&self) -> impl Iterator<Item = &Observed> {
+        let all = self.add_ons.iter();
+        all.filter(|add_on| add_on.state != running::State::Installed)
+    }
 }
 
 impl Report {
@@ -67,7 +92,7 @@ impl Report {
             if let Some(Some(scope)) = &scope {
                 scope.restrict(&mut explanation);
             }
-            let tree = Tree::new(objects, &view, &explanation);
+            let tree = Tree::new(&view, &explanation);
             let namespace = cluster.namespace().unwrap_or_default();
             Some(ClusterReport {
                 namespace,
@@ -75,6 +100,7 @@ impl Report {
                 explanation,
                 has_other_class: !["", class::NAME].contains(&class::name_of(cluster)),
                 outdated: outdated::find(objects, &view),
+                add_ons: Vec::new(),
                 tree,
             })
         });

@@ -56,6 +56,9 @@ pub fn describe(report: &Report, now: Timestamp) -> Result<String, fmt::Error> {
     write_stopped_providers(&mut text, report)?;
     for cluster in &report.clusters {
         write_tree(&mut text, cluster)?;
+        for add_on in &cluster.add_ons {
+            writeln!(text, "Add-on: {add_on}")?;
+        }
         let explanation = &cluster.explanation;
         for rotating in explanation
             .steps
@@ -139,9 +142,12 @@ fn write_stopped_providers(text: &mut String, report: &Report) -> fmt::Result {
 fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt::Result {
     let name = format!("{}/{}", cluster.namespace, cluster.name);
     let explanation = &cluster.explanation;
+    let has_remarks = explanation.volumes.is_some()
+        || explanation.etcd.is_some()
+        || cluster.unconfirmed_add_ons().next().is_some();
     match explanation.state {
         State::Done if !cluster.outdated.is_empty() => {}
-        State::Done if explanation.volumes.is_some() || explanation.etcd.is_some() => {
+        State::Done if has_remarks => {
             writeln!(text, "DONE  {name}: its machines are as desired.")?;
         }
         State::Done => return writeln!(text, "DONE  {name}: everything is as desired."),
@@ -178,8 +184,10 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
             step.cause,
             for_time(step.since, now)
         )?;
-        if step.condition == "Rotating" {
-            writeln!(text, "               {}", step.message)?;
+        if step.condition == "Rotating" || step.names_holders() {
+            for line in shortened(&step.message) {
+                writeln!(text, "               {line}")?;
+            }
         }
     }
     for (topic, finding) in [
@@ -191,6 +199,9 @@ fn write_why(text: &mut String, cluster: &ClusterReport, now: Timestamp) -> fmt:
             writeln!(text, "{topic}{since}  {name}: {}", finding.cause)?;
             write_details(text, finding, now)?;
         }
+    }
+    for add_on in cluster.unconfirmed_add_ons() {
+        writeln!(text, "ADD-ON  {name}: {add_on}")?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::{
     cause::{Explanation, Finding},
     cluster::{ClusterView, Group, MachineView},
     network_policies::NetworkPolicies,
-    object::{ObjectReference, Objects, deleted, is_true, number, text},
+    object::{ObjectReference, deleted, is_true, number, text},
 };
 
 /// Summary of a cluster.
@@ -88,7 +88,7 @@ pub struct Pool {
 
 impl Tree {
     /// Summarizes a cluster.
-    pub fn new(objects: &Objects, view: &ClusterView<'_>, explanation: &Explanation) -> Self {
+    pub fn new(view: &ClusterView<'_>, explanation: &Explanation) -> Self {
         let control_plane = view.groups.iter().find(|group| group.is_control_plane);
         Self {
             version: control_plane
@@ -108,7 +108,7 @@ impl Tree {
                 .iter()
                 .filter_map(|pool| summarize_pool(pool))
                 .collect(),
-            network_policies: NetworkPolicies::of(objects, view.object),
+            network_policies: NetworkPolicies::of(view.object),
         }
     }
 

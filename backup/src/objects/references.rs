@@ -31,11 +31,8 @@ pub fn identity_name(spec: &Value) -> Option<&str> {
 fn implied(field: &str, namespace: &str, name: &str) -> Option<Reference> {
     let to = |group: &str, kind: &str| Some(Reference::new(group, kind, namespace, name));
     match field {
-        "secret"
-        | "dataSecretName"
-        | "secretName"
-        | "credentialSecretRef"
-        | "encryptionProviderConfigRef" => to("", "Secret"),
+        "dataSecretName" => to("", "Secret"),
+        _ if operations::SECRET_FIELDS.contains(&field) => to("", "Secret"),
         "ipHostPoolRef" => to(INFRASTRUCTURE, "DCSIpHostnamePool"),
         "classRef" => to(CORE, "ClusterClass"),
         "clusterResourceSetName" => to(ADDONS, "ClusterResourceSet"),

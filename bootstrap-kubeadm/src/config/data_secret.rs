@@ -10,9 +10,10 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
 use kube::ResourceExt;
+use kubeadm::copies::{self, Copies};
 use serde_json::{Map, Value, json};
 
-use super::{observe::Facts, render::Error};
+use super::{observe::Facts, references::ResolvedReferences, render::Error};
 
 /// Maximum size of the data of a Secret, in bytes.
 const LIMIT: usize = 1024 * 1024;
@@ -40,6 +41,20 @@ pub fn new_secret(facts: &Facts, value: Vec<u8>) -> Result<Secret, Error> {
         ("format".to_owned(), ByteString(format.as_bytes().to_vec())),
     ]));
     Ok(secret)
+}
+
+/// Records which values of other Secrets the data has, so that an outdated copy can be found.
+pub fn record_copies(secret: &mut Secret, resolved: &ResolvedReferences) {
+    if resolved.values.is_empty() {
+        return;
+    }
+    let mut copies = Copies::default();
+    for ((name, key), value) in &resolved.values {
+        copies.add(name, key, value);
+    }
+    let record = json!(copies).to_string();
+    let annotations = secret.annotations_mut();
+    annotations.insert(copies::ANNOTATION.to_owned(), record);
 }
 
 /// Relation of an existing Secret to the desired one with the same name.

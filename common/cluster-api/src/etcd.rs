@@ -49,6 +49,11 @@ pub fn installed_with(kubernetes: &Version) -> Option<Minor> {
     upgraded.map(|rule| rule.target).or(first)
 }
 
+/// Returns whether a release does not start with a flag that earlier ones had.
+pub fn lacks_flag(minor: Minor, flag: &str) -> bool {
+    minor >= (3, 7) && flag.starts_with("experimental-")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use kube::ResourceExt;
 
 use crate::{
-    NETWORK_PLUGIN,
+    NETWORK_PLUGIN, Paths,
     cluster::{LoadBalancer, LoadBalancerType},
     machine::NetworkConfig,
     pool::{Nic, ipv6_subnet},
@@ -17,7 +17,6 @@ use crate::{
 
 const PODS: &str = "spec.clusterNetwork.pods";
 const SERVICES: &str = "spec.clusterNetwork.services";
-const HOST: &str = "controlPlaneLoadBalancer.host";
 /// Prefix length of the part of the IPv4 pod range that Kubernetes gives each node by default.
 const NODE_PREFIX: u8 = 24;
 
@@ -257,12 +256,13 @@ pub fn of_machine(
     cluster: &Cluster,
     balancer: &LoadBalancer,
     is_control_plane: bool,
+    paths: &Paths,
 ) -> Vec<Contradiction> {
     let mut found = Found {
         contradictions: of_entry(network),
     };
-    compare_ranges(network, cluster, balancer, &mut found);
-    compare_endpoint(network, balancer, is_control_plane, &mut found);
+    compare_ranges(network, cluster, balancer, paths, &mut found);
+    compare_endpoint(network, balancer, is_control_plane, paths, &mut found);
     found.contradictions
 }
 
@@ -285,6 +285,7 @@ fn compare_ranges(
     network: &NetworkConfig,
     cluster: &Cluster,
     balancer: &LoadBalancer,
+    paths: &Paths,
     found: &mut Found,
 ) {
     let interfaces = interfaces(network);
@@ -348,11 +349,7 @@ fn compare_ranges(
             .ok()
             .filter(|host| range.contains(host))
         {
-            found.add(
-                kind,
-                None,
-                format!("{HOST} {host} of the DCSCluster is in {named}"),
-            );
+            found.add(kind, None, format!("{} {host} is in {named}", paths.host));
         }
         // A node can use the DNS Service of its cluster.
         for (field, server) in dns_servers(network)
@@ -383,11 +380,12 @@ fn compare_endpoint(
     network: &NetworkConfig,
     balancer: &LoadBalancer,
     is_control_plane: bool,
+    paths: &Paths,
     found: &mut Found,
 ) {
     let interfaces = interfaces(network);
     let servers = dns_servers(network);
-    let named = format!("{HOST} {} of the DCSCluster", balancer.host);
+    let named = format!("{} {}", paths.host, balancer.host);
     let Ok(host) = balancer.host.parse::<IpAddr>() else {
         if servers.is_empty() {
             found.add(
@@ -518,6 +516,7 @@ mod tests {
             &cluster,
             &from_value(all.clone()).unwrap(),
             is_control_plane,
+            &Paths::FIELDS,
         )
     }
 
@@ -618,7 +617,7 @@ mod tests {
     #[case(
         json!({"type": "external", "host": "10.96.0.9"}),
         InRange(SERVICES),
-        "host 10.96.0.9 of the DCSCluster is in"
+        "host 10.96.0.9 is in"
     )]
     #[case(
         json!({"dns": "10.96.0.10"}),
@@ -633,18 +632,18 @@ mod tests {
     #[case(
         json!({"host": "10.0.1.1"}),
         Taken,
-        "gateway in P: it is also the virtual IP address, controlPlaneLoadBalancer.host"
+        "gateway in P: it is also the virtual IP address, the DCSCluster's"
     )]
     #[case(
         json!({"host": "10.0.1.255"}),
         Taken,
-        "host 10.0.1.255 of the DCSCluster is the broadcast address of 10.0.1.7/24"
+        "host 10.0.1.255 is the broadcast address of 10.0.1.7/24"
     )]
     #[case(json!({"dns": "10.0.1.10"}), Doubtful, "dns in P: it has the virtual IP address")]
     #[case(
         json!({"type": "external", "host": "api", "dns": ""}),
         Doubtful,
-        "dns in P: it is not set, but controlPlaneLoadBalancer.host api"
+        "dns in P: it is not set, but the DCSCluster's controlPlaneLoadBalancer.host api"
     )]
     #[case(
         json!({"type": "external", "host": "10.0.2.9", "gateway": "", "dns": ""}),
@@ -679,7 +678,7 @@ mod tests {
         assert!(
             found(&change, true)[0]
                 .message
-                .contains("10.0.2.10 of the DCSCluster, which is outside its subnet")
+                .contains("10.0.2.10, which is outside its subnet")
         );
         assert_eq!(found(&change, false), []);
     }

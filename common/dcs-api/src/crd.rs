@@ -56,19 +56,11 @@ fn unobserved(mut definition: Value) -> Value {
     definition
 }
 
-/// Returns the `ClusterRoles` of the manager, of core Cluster API and of the kubeadm control plane
-/// provider. The last two are aggregated to the roles of these components.
-pub fn roles() -> Vec<Value> {
-    let kinds = [
-        "dcsclusters",
-        "dcsiphostnamepools",
-        "dcsmachines",
-        "dcsmachinetemplates",
-        "dcsremediations",
-    ];
-    let statuses = kinds.map(|kind| format!("{kind}/status"));
-    let own = [
-        crd::rule(&[GROUP], &kinds, &["list", "patch", "watch"]),
+/// Returns the rules of the manager. `kinds` are those that it reconciles.
+fn own_rules(kinds: &[&str], statuses: &[String]) -> Vec<Value> {
+    const ADD_ONS: &str = "addons.cluster.x-k8s.io";
+    vec![
+        crd::rule(&[GROUP], kinds, &["list", "patch", "watch"]),
         crd::rule(&[GROUP], &["dcsmachines"], &["get"]),
         crd::rule(
             &[GROUP],
@@ -102,6 +94,13 @@ pub fn roles() -> Vec<Value> {
         crd::rule(&["cluster.x-k8s.io"], &["machines"], &["delete", "patch"]),
         // The condition `OwnerRemediated` requests the owner of a Machine to replace it.
         crd::rule(&["cluster.x-k8s.io"], &["machines/status"], &["patch"]),
+        // An add-on that a Cluster selects for the second time is applied again.
+        crd::rule(&[ADD_ONS], &["clusterresourcesets"], &["get"]),
+        crd::rule(
+            &[ADD_ONS],
+            &["clusterresourcesetbindings"],
+            &["get", "patch"],
+        ),
         // Addresses of IPAM providers.
         crd::rule(
             &[ipam::GROUP],
@@ -134,7 +133,21 @@ pub fn roles() -> Vec<Value> {
             &["create"],
         ),
         crd::rule(&["events.k8s.io"], &["events"], &["create"]),
+    ]
+}
+
+/// Returns the `ClusterRoles` of the manager, of core Cluster API and of the kubeadm control plane
+/// provider. The last two are aggregated to the roles of these components.
+pub fn roles() -> Vec<Value> {
+    let kinds = [
+        "dcsclusters",
+        "dcsiphostnamepools",
+        "dcsmachines",
+        "dcsmachinetemplates",
+        "dcsremediations",
     ];
+    let statuses = kinds.map(|kind| format!("{kind}/status"));
+    let own = own_rules(&kinds, &statuses);
     let everything = [
         "create", "delete", "get", "list", "patch", "update", "watch",
     ];

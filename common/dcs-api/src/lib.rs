@@ -7,6 +7,7 @@
 //! Doc comments of the types are the descriptions in the CRDs, which `kubectl explain` shows to
 //! users.
 
+pub mod add_ons;
 pub mod addressing;
 pub mod class;
 pub mod cluster;
@@ -18,6 +19,7 @@ pub mod identity;
 pub mod limits;
 pub mod machine;
 mod maximums;
+mod paths;
 pub mod pool;
 mod problem;
 pub mod reasons;
@@ -44,6 +46,7 @@ pub use cluster::{DCSCluster, DCSClusterSpec, DCSClusterStatus};
 pub use cluster_template::{DCSClusterTemplate, DCSClusterTemplateSpec};
 pub use identity::{DCSClusterIdentity, DCSClusterIdentitySpec};
 pub use machine::{DCSMachine, DCSMachineSpec, DCSMachineStatus};
+pub use paths::Paths;
 pub use pool::{DCSIpHostnamePool, DCSIpHostnamePoolSpec, DCSIpHostnamePoolStatus};
 pub use problem::Problem;
 pub use reasons::{

@@ -4,6 +4,7 @@
 
 pub mod api;
 pub mod config;
+pub mod copies;
 pub mod encryption;
 pub mod kubeconfig;
 pub mod leaving;

@@ -18,6 +18,15 @@ pub use self::{backup::EtcdBackup, restore::EtcdRestore, rotation::CredentialRot
 /// API group of the kinds.
 pub const GROUP: &str = "operations.cluster.x-k8s.io";
 
+/// The fields in the specs of a cluster's objects that name a Secret, directly or with `name`. A
+/// backup stores these Secrets, and `doctor` checks them.
+pub const SECRET_FIELDS: [&str; 4] = [
+    "credentialSecretRef",
+    "encryptionProviderConfigRef",
+    "secret",
+    "secretName",
+];
+
 /// Returns the patch that gives an object its Cluster as owner and label, or `None` if it has both.
 /// The object is then moved and deleted with the Cluster.
 pub fn ownership(metadata: &ObjectMeta, cluster: &Cluster) -> Option<Value> {

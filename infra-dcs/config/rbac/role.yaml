@@ -95,6 +95,19 @@ rules:
   verbs:
   - patch
 - apiGroups:
+  - addons.cluster.x-k8s.io
+  resources:
+  - clusterresourcesets
+  verbs:
+  - get
+- apiGroups:
+  - addons.cluster.x-k8s.io
+  resources:
+  - clusterresourcesetbindings
+  verbs:
+  - get
+  - patch
+- apiGroups:
   - ipam.cluster.x-k8s.io
   resources:
   - ipaddressclaims

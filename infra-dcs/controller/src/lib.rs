@@ -24,7 +24,7 @@ use manager::{Manager, ObjectKey, ProviderIdentity, cli::ManagerArgs};
 use crate::{
     caches::Caches,
     controllers::{
-        Defaults,
+        Defaults, add_ons,
         cluster::{self, ClusterReconciler},
         disks::{self, DiskReconciler},
         identity,
@@ -114,6 +114,7 @@ pub fn effects() -> impl Iterator<Item = &'static str> {
         .chain(secrets::EFFECTS)
         .chain(remediation::EFFECTS)
         .chain(volumes::EFFECTS)
+        .chain(add_ons::EFFECTS)
         .copied()
 }
 
@@ -207,6 +208,7 @@ pub fn register(
         statuses,
     );
     volumes::register(manager, &caches, reconciler, concurrency.clusters);
+    add_ons::register(manager, &caches, concurrency.clusters);
     identity::register(manager, &caches.identities);
     quota::register(manager, &caches);
     let disks = DiskReconciler::new(manager, &caches, sites, &management, &pool_changes, &quota);

@@ -12,6 +12,7 @@ const ACT: &[&str] = &[
     "machine/act",
     "pool/act",
     "pool_changes.rs",
+    "add_ons.rs",
     "remediation.rs",
     "secrets.rs",
     "quota/status.rs",

@@ -15,7 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::pods::is_ready;
+use crate::pods::is_ready;
 
 /// Time limit for a command at one site. The adapter limits its calls per second.
 pub const TIMEOUT: Duration = Duration::from_secs(300);

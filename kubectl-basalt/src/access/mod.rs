@@ -2,14 +2,15 @@
 //! installer.
 
 pub mod adapter;
+pub mod add_ons;
 pub mod client;
 pub mod expiry;
 pub mod files;
 pub mod outage;
 pub mod pod_network;
-mod pods;
 pub mod push;
 pub mod read;
+pub mod secrets;
 pub mod sites;
 pub mod terminal;
 pub mod workload;

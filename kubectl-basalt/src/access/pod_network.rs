@@ -18,8 +18,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::pods::is_ready;
 use crate::doctor::pod_network::{Probe, Route, Survey};
+use crate::pods::is_ready;
 
 const NAME: &str = "basalt-pod-network";
 const NAME_LABEL: &str = "app.kubernetes.io/name";

@@ -4,12 +4,12 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use futures::{StreamExt, TryStreamExt, future::join_all, stream};
+use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::{
     apps::v1::Deployment,
     coordination::v1::Lease,
-    core::v1::{Namespace, Pod, Secret},
+    core::v1::{Namespace, Pod},
 };
 use kube::{
     Api, Client, Config,
@@ -22,7 +22,7 @@ use kube::{
 
 use super::client;
 use crate::{
-    object::{ListError, ObjectReference, Objects},
+    object::{ListError, Objects},
     providers::{self, StoppedProvider},
 };
 
@@ -366,28 +366,6 @@ pub async fn management_cluster(client: &Client) -> Result<Namespace> {
     api.get("kube-system")
         .await
         .context("cannot get Namespace kube-system")
-}
-
-/// Returns those of the Secrets that do not exist. Only their metadata is read.
-pub async fn missing_secrets(
-    client: &Client,
-    required: Vec<ObjectReference>,
-) -> Result<Vec<ObjectReference>, String> {
-    let missing = stream::iter(required).map(async |secret| {
-        let api: Api<Secret> = Api::namespaced(client.clone(), &secret.namespace);
-        match api.get_metadata_opt(&secret.name).await {
-            Ok(found) => Ok(found.is_none().then_some(secret)),
-            Err(error) => Err(format!(
-                "Secret {}/{}: {error}",
-                secret.namespace, secret.name
-            )),
-        }
-    });
-    missing
-        .buffered(PARALLEL)
-        .try_filter_map(async |secret| Ok(secret))
-        .try_collect()
-        .await
 }
 
 async fn list(

@@ -9,10 +9,12 @@ use serde_json::Value;
 
 use super::{Finding, Findings, Found, Level, listed, name};
 use crate::{
-    add_ons,
+    add_ons::{
+        self,
+        running::{Observed, State},
+    },
     cluster::ClusterView,
-    object::{ObjectReference, Objects, condition, created, is_true, kind, number, text},
-    orphans::Login,
+    object::{Objects, condition, created, is_true, kind, number, text},
     outdated, recovery,
 };
 
@@ -76,6 +78,21 @@ pub(super) fn outdated(objects: &Objects, view: &ClusterView<'_>) -> Option<Find
 
 pub(super) fn add_ons(objects: &Objects, view: &ClusterView<'_>) -> Option<Finding> {
     warning(add_ons::problems(objects, view.object))
+}
+
+pub(super) fn add_on_pods(observed: &[Observed]) -> Option<Finding> {
+    let level = |add_on: &Observed| match add_on.state {
+        State::Installed => Level::Ok,
+        State::Unknown => Level::Skipped,
+        State::Starting => Level::Warning,
+        State::NotRunning => Level::Failure,
+    };
+    let unconfirmed = observed.iter().filter(|add_on| level(add_on) > Level::Ok);
+    let messages: Vec<_> = unconfirmed.clone().map(ToString::to_string).collect();
+    Some(Finding::new(
+        unconfirmed.map(level).max()?,
+        messages.join("; "),
+    ))
 }
 
 fn warning(problems: Vec<String>) -> Option<Finding> {
@@ -305,45 +322,4 @@ pub(super) fn backup(
         "the last backup lacks these Machines, whose VMs a restore would lose: {}",
         listed(&newer)
     ))
-}
-
-pub(super) fn secrets(missing: &[ObjectReference]) -> Found {
-    let describe = |secret: &ObjectReference| {
-        format!("Secret {}/{} does not exist", secret.namespace, secret.name)
-    };
-    missing
-        .iter()
-        .map(|secret| Finding::new(Level::Failure, describe(secret)))
-        .collect()
-}
-
-/// Returns the Secrets that the clusters need.
-pub fn required_secrets(objects: &Objects) -> Vec<ObjectReference> {
-    let mut names = Vec::new();
-    for cluster in objects.of_kind("Cluster") {
-        let namespace = cluster.namespace().unwrap_or_default();
-        let cluster_name = cluster.name_any();
-        let mut add = |name: String| {
-            names.push(ObjectReference {
-                kind: "Secret".to_owned(),
-                namespace: namespace.clone(),
-                name,
-            });
-        };
-        let is_initialized = is_true(cluster, "ControlPlaneInitialized");
-        let control_plane = objects.referenced(cluster, "/spec/controlPlaneRef");
-        if is_initialized
-            && control_plane.is_some_and(|object| kind(object) == "KubeadmControlPlane")
-        {
-            for purpose in ["ca", "etcd", "proxy", "sa", "kubeconfig"] {
-                add(format!("{cluster_name}-{purpose}"));
-            }
-        }
-        let infrastructure = objects.referenced(cluster, "/spec/infrastructureRef");
-        // The check `credentials` covers the Secret of an identity, which a team cannot read.
-        if let Some(Login::Secret { secret, .. }) = infrastructure.and_then(Login::of) {
-            add(secret.name);
-        }
-    }
-    names
 }

@@ -7,6 +7,7 @@ mod installation;
 mod keepalived;
 pub mod pod_network;
 mod pools;
+pub mod secrets;
 mod silence;
 pub mod sites;
 mod versions;
@@ -20,9 +21,9 @@ use jiff::{SignedDuration, Timestamp};
 use kube::{ResourceExt, core::DynamicObject};
 use serde::Serialize;
 
-pub use self::clusters::required_secrets;
 use self::{etcd::Members, pod_network::Survey, sites::Sites};
 use crate::{
+    add_ons::running::Observed,
     cluster::ClusterView,
     object::{ListError, ObjectReference, Objects},
 };
@@ -36,8 +37,10 @@ pub struct Facts {
     pub clock_difference: Option<SignedDuration>,
     /// Rights that the user lacks, by the commands that need them.
     pub missing_rights: Option<BTreeMap<&'static str, Vec<String>>>,
-    /// Secrets that do not exist.
-    pub missing_secrets: Option<Vec<ObjectReference>>,
+    /// The Secrets of the clusters that exist.
+    pub secrets: Option<secrets::Stored>,
+    /// What was seen of the add-ons, by Cluster.
+    pub add_ons: BTreeMap<ObjectReference, Vec<Observed>>,
     /// What the adapter found at the sites.
     pub sites: Option<Sites>,
     /// Members of etcd by Cluster.
@@ -92,7 +95,7 @@ impl Diagnosis {
     pub fn new(objects: &Objects, facts: &Facts) -> Self {
         let mut outcomes = check_installation(objects, facts);
         outcomes.extend(check_clusters(objects, facts));
-        outcomes.extend(check_changes(objects));
+        outcomes.extend(check_changes(objects, facts));
         outcomes.extend(check_ages(objects, facts.now));
         outcomes.push(check_pod_networks(objects, facts));
         outcomes.extend(check_sites(facts.sites.as_ref()));
@@ -337,7 +340,10 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
             "spec",
         ),
     };
-    let secrets = facts.missing_secrets.as_deref().map(clusters::secrets);
+    let secrets = facts
+        .secrets
+        .as_ref()
+        .map(|stored| secrets::check(objects, stored));
     vec![
         Outcome::of("core-version", clusters::core_version(objects))
             .needs(&["clusters", "machinedeployments", "machinehealthchecks"])
@@ -395,15 +401,17 @@ fn check_clusters<'a>(objects: &'a Objects, facts: &Facts) -> Vec<Outcome<'a>> {
             .otherwise("all clusters have a recent backup with all their machines"),
         Outcome::of(
             "secrets",
-            secrets.unwrap_or_else(|| skip("use --secrets to check that Secrets exist")),
+            secrets.unwrap_or_else(|| {
+                skip("use --secrets to check Secrets, and their copies on nodes")
+            }),
         )
         .needs(&["clusters", "dcsclusters", CONTROL_PLANES])
-        .otherwise("all Secrets exist"),
+        .otherwise("all Secrets exist, and no node has an outdated copy"),
     ]
 }
 
 /// Checks for changes that have not reached a cluster, although no condition reports that.
-fn check_changes(objects: &Objects) -> [Outcome<'_>; 3] {
+fn check_changes<'a>(objects: &'a Objects, facts: &Facts) -> [Outcome<'a>; 4] {
     let views = ClusterView::all(objects);
     [
         check_each("outdated", &views, &|view| {
@@ -421,6 +429,11 @@ fn check_changes(objects: &Objects) -> [Outcome<'_>; 3] {
         check_each("add-ons", &views, &|view| clusters::add_ons(objects, view))
             .needs(&["clusters", "clusterresourcesets"])
             .otherwise("one ClusterResourceSet manages each selected add-on"),
+        check_each("add-on-pods", &views, &|view| {
+            clusters::add_on_pods(facts.add_ons.get(&ObjectReference::of(view.object))?)
+        })
+        .needs(&["clusters"])
+        .otherwise("the pods of all add-ons run in the selected versions"),
         check_each("power-cut", &views, &keepalived::fragile)
             .needs(&["clusters", "dcsclusters", "machines", "dcsmachines"])
             .otherwise("no machine has a keepalived that fails after a power cut"),

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use dcs_api::add_ons;
 use serde_json::Value;
 
-use crate::{add_ons, manifest};
+use crate::manifest;
 
 /// Returns the objects of a file in YAML or JSON. A list is replaced by its items.
 pub fn parse(text: &str) -> Result<Vec<Value>> {

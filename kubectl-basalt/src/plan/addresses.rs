@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use dcs_api::{
-    DCSIpHostnamePool,
+    DCSIpHostnamePool, Paths,
     addressing::{self, Kind},
-    class::{Definition, in_terms_of_variables},
+    class::Definition,
     pool::PoolEntry,
     service_addresses,
 };
@@ -106,8 +106,13 @@ fn contradictions(plan: &mut Plan, pools: &Pools, definition: &Definition) {
         let of_entry = |entry: &PoolEntry| {
             let network = entry.network();
             let cluster = &definition.cluster;
-            let mut found =
-                addressing::of_machine(&network, cluster, &balancer, group.is_control_plane());
+            let mut found = addressing::of_machine(
+                &network,
+                cluster,
+                &balancer,
+                group.is_control_plane(),
+                &Paths::VARIABLES,
+            );
             // The webhook of the pool has reported these.
             let known = addressing::of_entry(&network);
             found.retain(|contradiction| !known.contains(contradiction));
@@ -116,7 +121,6 @@ fn contradictions(plan: &mut Plan, pools: &Pools, definition: &Definition) {
         let found = pool.spec.pool.iter().flat_map(of_entry);
         if let Some(worst) = found.min_by_key(|found| found.kind == Kind::Doubtful) {
             let message = worst.describe(&format!("pool {}", pool.name_any()));
-            let message = in_terms_of_variables(&message);
             if worst.kind == Kind::Doubtful {
                 plan.warnings.insert(message);
             } else {

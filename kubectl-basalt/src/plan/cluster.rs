@@ -1,6 +1,7 @@
 //! Decides whether the change of a Cluster can be predicted, and plans its groups.
 
 use anyhow::Result;
+use cluster_api::labels::PAUSED;
 use dcs_api::class::Group;
 use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
@@ -9,6 +10,7 @@ use super::{
     machines::{self, Rollout},
     report::{Obstacle, Plan},
     settings::Setting,
+    standing, start, surprises,
 };
 use crate::{
     add_ons,
@@ -19,21 +21,6 @@ use crate::{
 
 /// The class of the cluster templates. Its machines differ from all machines of the new class.
 const EARLIER_CLASS: &str = "dcs";
-/// Fields of a group whose effect is known.
-const GROUP_FIELDS: [&str; 12] = [
-    "class",
-    "deletion",
-    "failureDomain",
-    "healthCheck",
-    "metadata",
-    "minReadySeconds",
-    "name",
-    "readinessGates",
-    "replicas",
-    "rollout",
-    "taints",
-    "variables",
-];
 
 /// Adds the change of a Cluster to the plan, and returns its groups.
 pub(super) fn plan(
@@ -60,15 +47,7 @@ pub(super) fn plan(
         ));
         return Ok(Vec::new());
     };
-    for setting in settings
-        .iter()
-        .filter(|setting| before.is_some() && !is_understood(setting))
-    {
-        plan.unknown.push(format!(
-            "{name}: the effect of {} is not predicted",
-            setting.path.join(".")
-        ));
-    }
+    surprises::check(plan, after, before.is_none(), settings)?;
     let is_changing =
         is_true(after, "RollingOut") || before.is_some() && !is_true(after, "TopologyReconciled");
     if is_changing {
@@ -100,14 +79,11 @@ pub(super) fn plan(
             "{name} has no workers, so only pods that tolerate the control plane can run"
         ));
     }
-    Ok(machines::plan(
-        plan,
-        planned,
-        &view,
-        earlier,
-        definition.groups,
-        now,
-    ))
+    let effects = class::variables::effects(&class::spec()?)?;
+    let rollouts = machines::plan(plan, planned, &view, earlier, definition.groups, &effects);
+    standing::check(plan, &view, &rollouts);
+    start::describe(plan, after, &rollouts, now);
+    Ok(rollouts)
 }
 
 /// Describes what no later edit of a control plane takes back.
@@ -142,6 +118,10 @@ fn operation(view: &ClusterView<'_>) -> Option<&'static str> {
         (
             view.object.data["spec"]["paused"] == true,
             "is paused; nothing happens until spec.paused is false",
+        ),
+        (
+            view.object.annotations().contains_key(PAUSED),
+            "is paused; nothing happens until its annotation cluster.x-k8s.io/paused is removed",
         ),
         (
             reports("Restoring"),
@@ -191,33 +171,6 @@ fn doubt_about_class(
         "has a class that was edited or is newer than this plugin, so its machines are not predicted"
             .to_owned()
     }))
-}
-
-fn is_understood(setting: &Setting) -> bool {
-    let path: Vec<_> = setting.path.iter().map(String::as_str).collect();
-    match path[..] {
-        // These hold and release upgrades.
-        [.., "annotations", name]
-            if name.contains("topology.cluster.x-k8s.io") || name.contains(".hook.") =>
-        {
-            false
-        }
-        ["metadata", ..]
-        | ["spec", "availabilityGates", ..]
-        | ["spec", "topology", "version" | "variables", ..]
-        | ["spec", "topology", "classRef", "name"] => true,
-        ["spec", "topology", "controlPlane", field, ..]
-        | [
-            "spec",
-            "topology",
-            "workers",
-            "machineDeployments",
-            _,
-            field,
-            ..,
-        ] => GROUP_FIELDS.contains(&field),
-        _ => false,
-    }
 }
 
 fn describe_add_ons(

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cluster_api::version::is_other_release;
+use cluster_api::{etcd, version::is_other_release};
 use dcs_api::class::{CONTROL_PLANE, Group};
-use jiff::Timestamp;
 use kube::{ResourceExt, core::DynamicObject};
 
 use super::{
@@ -12,7 +11,7 @@ use super::{
     report::{GroupPlan, Obstacle, Plan},
 };
 use crate::{
-    class::variables::machine_settings,
+    class::variables::{Effects, machine_settings},
     cluster::{self, ClusterView, MachineView},
     inventory,
     object::{Objects, created, deleted, items},
@@ -90,7 +89,7 @@ pub(super) fn plan(
     view: &ClusterView<'_>,
     earlier: Option<&[Group]>,
     groups: Vec<Group>,
-    now: Timestamp,
+    effects: &Effects,
 ) -> Vec<Rollout> {
     let leaving = plan_removed(plan, objects, view, &groups);
     let mut rollouts = Vec::new();
@@ -111,7 +110,7 @@ pub(super) fn plan(
             delete: present.saturating_sub(replicas),
             ..change_of(view, &group.spec.name)
         };
-        let reasons = reasons(&group, before, &machines);
+        let reasons = reasons(&group, before, &machines, effects);
         if !reasons.is_empty() && replicas.min(present) > 0 {
             if reasons == ["rollout.after".to_owned()].into()
                 && group.is_control_plane()
@@ -145,7 +144,9 @@ pub(super) fn plan(
         {
             plan.block(Obstacle::Version, problem);
         }
-        plan.notes.extend(delay(&rollout, now));
+        if let Some(problem) = removed_etcd_flag(&rollout.group) {
+            rollout.hinder(plan, Obstacle::Version, problem);
+        }
         rollouts.push(rollout);
     }
     rollouts
@@ -232,18 +233,21 @@ fn staying<'a>(group: Option<&cluster::Group<'a>>) -> Vec<MachineView<'a>> {
         .collect()
 }
 
+/// Returns the least and the most machines that the autoscaler may give a group.
+pub(super) fn autoscaler_limits(group: &Group) -> Option<(usize, usize)> {
+    let limit = |end| {
+        let text = group.annotation(&format!("{AUTOSCALER}-{end}-size"))?;
+        text.parse().ok()
+    };
+    limit("min").zip(limit("max"))
+}
+
 /// Returns the number of machines. When `replicas` is first left out, Cluster API chooses it within
 /// the limits of the autoscaler, or sets 1.
 fn replicas(group: &Group, before: Option<&Group>, present: Option<usize>) -> usize {
-    let limit = |end| {
-        group
-            .annotation(&format!("{AUTOSCALER}-{end}-size"))?
-            .parse::<usize>()
-            .ok()
-    };
     let was_left_out = before.is_some_and(|before| before.spec.replicas.is_none());
     let unmanaged = if was_left_out { present } else { None };
-    let chosen = match limit("min").zip(limit("max")) {
+    let chosen = match autoscaler_limits(group) {
         Some((min, max)) => present.unwrap_or(min).min(max).max(min),
         None => 1,
     };
@@ -255,12 +259,13 @@ fn reasons(
     group: &Group,
     before: Option<&Group>,
     machines: &[MachineView<'_>],
+    effects: &Effects,
 ) -> BTreeSet<String> {
     let Some(before) = before else {
         return ["the class".to_owned()].into();
     };
-    let old = machine_settings(before);
-    let new = machine_settings(group);
+    let old = machine_settings(before, effects);
+    let new = machine_settings(group, effects);
     let changed = old
         .keys()
         .chain(new.keys())
@@ -347,27 +352,14 @@ fn wrong_version(group: &Group, before: Option<&Group>) -> Option<String> {
     })
 }
 
-/// Describes a replacement that does not begin at once.
-fn delay(rollout: &Rollout, now: Timestamp) -> Option<String> {
-    let Rollout { group, change, .. } = rollout;
-    let is_deferred = ["defer-upgrade", "hold-upgrade-sequence"]
-        .iter()
-        .any(|name| {
-            group
-                .annotation(&format!("topology.cluster.x-k8s.io/{name}"))
-                .is_some()
-        });
-    let start = if group.waits_for_deletions() {
-        "you delete them".to_owned()
-    } else if is_deferred && change.reasons.contains("version") {
-        "you remove the annotation that holds the upgrade".to_owned()
-    } else {
-        let after = group
-            .spec
-            .rollout
-            .after
-            .filter(|after| *after > now && change.reasons.contains("rollout.after"))?;
-        format!("{after} has passed")
-    };
-    (change.replace > 0).then(|| format!("{}: machines are replaced when {start}", rollout.name()))
+/// Describes an argument with which the etcd of a control plane does not start. Its provider waits.
+fn removed_etcd_flag(group: &Group) -> Option<String> {
+    let minor = group.etcd_minor().filter(|_| group.is_control_plane())?;
+    let arguments = group.values.get("controlPlaneArguments")?;
+    let mut flags = arguments["etcd"].as_object()?.keys();
+    let flag = flags.find(|flag| etcd::lacks_flag(minor, flag))?;
+    Some(format!(
+        "{}: etcd 3.7 and later do not start with {flag}; use its stable name or a feature gate",
+        group.field("controlPlaneArguments", ".etcd")
+    ))
 }

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod cluster;
+mod effects;
 mod entries;
 mod identity;
 mod machines;
@@ -14,6 +15,9 @@ mod report;
 mod secrets;
 pub mod settings;
 mod site;
+mod standing;
+mod start;
+mod surprises;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,10 +10,13 @@ use kube::{ResourceExt, core::DynamicObject};
 
 use super::{
     entries::{Pools, allocations, entry, in_use, parse},
-    machines::Rollout,
+    machines::{Rollout, autoscaler_limits},
     report::{Obstacle, Plan},
 };
 use crate::object::ObjectReference;
+
+/// Seconds beyond which the rest of an entry takes longer than the start of a machine.
+const LONG_RELEASE_DELAY: i64 = 300;
 
 /// Names the machines whose entry changes, because that replaces none of them, and the changes of
 /// disks that are final.
@@ -29,7 +32,20 @@ pub(super) fn describe_change(
     for warning in other_pools(&after, &pools.0) {
         plan.warnings.insert(format!("{object}: {warning}"));
     }
-    let Some(before) = before.map(parse).transpose()? else {
+    let before = before.map(parse).transpose()?;
+    let old_delay = before
+        .as_ref()
+        .and_then(|pool| pool.spec.release_delay_seconds);
+    if let Some(seconds) = after.spec.release_delay_seconds
+        && seconds > LONG_RELEASE_DELAY
+        && Some(seconds) != old_delay
+    {
+        plan.warnings.insert(format!(
+            "{object}: with one spare entry, a rollout waits releaseDelaySeconds ({seconds}) for \
+             each machine; lower it, or add entries"
+        ));
+    }
+    let Some(before) = before else {
         return Ok(());
     };
     for held in allocations(&before) {
@@ -89,6 +105,11 @@ enum Replacing {
 
 /// Adds what the pools lack for these groups.
 pub(super) fn check(plan: &mut Plan, pools: &Pools, rollouts: &[Rollout]) {
+    let beyond = pools
+        .0
+        .iter()
+        .filter_map(|pool| beyond_pool(pool, rollouts));
+    plan.warnings.extend(beyond);
     for rollout in rollouts.iter().filter(|rollout| rollout.replicas > 0) {
         let find = |replacing| obstacle(pools, rollouts, rollout, replacing);
         if rollout.needs_vms() && rollout.group.pool().is_none() {
@@ -106,6 +127,33 @@ pub(super) fn check(plan: &mut Plan, pools: &Pools, rollouts: &[Rollout]) {
     }
 }
 
+/// Describes a pool that is too small once the autoscaler has reached its limits.
+fn beyond_pool(pool: &DCSIpHostnamePool, rollouts: &[Rollout]) -> Option<String> {
+    let name = pool.name_any();
+    let mut present = 0;
+    let mut most = 0;
+    let mut needs_spare = false;
+    for user in rollouts
+        .iter()
+        .filter(|user| user.group.pool() == Some(&name))
+    {
+        let limit = autoscaler_limits(&user.group).map_or(user.replicas, |(_, max)| max);
+        present += user.replicas;
+        most = limit.saturating_add(most);
+        needs_spare |= limit > 0 && user.group.needs_spare(limit);
+    }
+    let entries = pool.spec.pool.len();
+    let missing = most
+        .saturating_add(needs_spare.into())
+        .saturating_sub(entries);
+    (most > present && missing > 0).then(|| {
+        format!(
+            "pool {name} has {entries} entries, but the autoscaler may ask for {most} machines; add \
+             {missing}, or lower its max-size"
+        )
+    })
+}
+
 fn obstacle(
     pools: &Pools,
     rollouts: &[Rollout],
@@ -119,6 +167,10 @@ fn obstacle(
             format!("{group}: DCSIpHostnamePool {name} does not exist; add it to the file");
         return Some((Obstacle::Addresses, problem));
     };
+    if pool.metadata.deletion_timestamp.is_some() {
+        let problem = format!("{group}: DCSIpHostnamePool {name} is being deleted; use another");
+        return Some((Obstacle::Addresses, problem));
+    }
     if let Some(problem) = hidden_disk(&rollout.group, pool) {
         return Some((Obstacle::PersistentDisks, problem));
     }

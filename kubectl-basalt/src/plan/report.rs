@@ -102,7 +102,7 @@ pub enum Obstacle {
     Identity,
     /// An add-on would be missing, or managed twice.
     AddOn,
-    /// A Secret that a variable names is missing, or lacks its key.
+    /// A Secret is missing or lacks its key, or the site refuses the login.
     Secret,
 }
 

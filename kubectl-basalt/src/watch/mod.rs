@@ -7,11 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use crate::{
-    add_ons,
+    add_ons::{self, running},
     cause::{Explanation, State},
     class,
     cluster::{ClusterView, Group, MachineView},
@@ -21,6 +21,8 @@ use crate::{
 
 /// Time for which a cause must last. After a correction, it remains until the next reconcile.
 const BLOCKED_FOR: Duration = Duration::from_secs(30);
+/// Time after which the progress names what a deletion waits for. Most drains end sooner.
+const SLOW_DELETION: SignedDuration = SignedDuration::from_secs(20);
 /// Time in which controllers must take up a change.
 const STALLED_FOR: Duration = Duration::from_secs(300);
 
@@ -50,6 +52,8 @@ struct Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Done,
+    /// Only the pods of an add-on are still starting.
+    StartingAddOn,
     Pending,
     Moving,
     /// An add-on cannot be installed, which no condition reports.
@@ -96,7 +100,9 @@ impl Sample {
     pub fn verdict(&self, unchanged_for: Option<Duration>) -> Verdict {
         match (self.phase(), unchanged_for) {
             (Phase::Done, Some(_)) => Verdict::Final,
-            (Phase::Blocked, Some(time)) if time >= BLOCKED_FOR => Verdict::Final,
+            (Phase::Blocked | Phase::StartingAddOn, Some(time)) if time >= BLOCKED_FOR => {
+                Verdict::Final
+            }
             (Phase::LacksProvider, Some(time)) if time >= STALLED_FOR => Verdict::Final,
             (Phase::LacksAddOn, Some(time)) if time >= BLOCKED_FOR => Verdict::Stalled,
             (Phase::Pending, Some(time)) if time >= STALLED_FOR => Verdict::Stalled,
@@ -168,6 +174,7 @@ impl Progress {
         let has_shared_add_ons = class::name_of(cluster) == class::NAME
             && objects.of_kind("ClusterResourceSet").next().is_some()
             && deleted(cluster).is_none();
+        let mut add_ons = report.add_ons.iter();
         let (phase, activity) = if explanation.state == State::Blocked && !is_freeing {
             (
                 Phase::Blocked,
@@ -181,9 +188,11 @@ impl Progress {
         {
             (Phase::LacksAddOn, Some(problem))
         } else if explanation.state != State::Done {
-            (Phase::Moving, Some(movement(&view, explanation)))
+            (Phase::Moving, Some(movement(&view, explanation, now)))
         } else if let Some(pending) = pending::find(objects, &view, now) {
             (Phase::Pending, Some(pending))
+        } else if let Some(add_on) = add_ons.find(|one| one.state == running::State::Starting) {
+            (Phase::StartingAddOn, Some(add_on.to_string()))
         } else {
             (Phase::Done, None)
         };
@@ -198,7 +207,7 @@ impl Progress {
 
 /// Describes the progress by the machines. Many steps have the words of the problem that they
 /// become if they last.
-fn movement(view: &ClusterView<'_>, explanation: &Explanation) -> String {
+fn movement(view: &ClusterView<'_>, explanation: &Explanation, now: Timestamp) -> String {
     // Workers count as up to date while they wait for their turn in an upgrade.
     let version = text(view.object, "/spec/topology/version");
     let (deleting, staying): (Vec<&MachineView<'_>>, Vec<_>) = view
@@ -232,6 +241,17 @@ fn movement(view: &ClusterView<'_>, explanation: &Explanation) -> String {
         .iter()
         .filter(|step| ["Restoring", "Rotating"].contains(&step.condition.as_str()));
     line.extend(operations.map(|step| format!(". {}", step.cause)));
+    let is_slow = |since| now.duration_since(since) >= SLOW_DELETION;
+    let mut steps = explanation.steps.iter();
+    if let Some(step) = steps.find(|step| step.names_holders() && step.since.is_some_and(is_slow)) {
+        // Core lists pods and volumes below a line with the time.
+        let mut listed = step
+            .message
+            .lines()
+            .filter_map(|line| line.strip_prefix("* "));
+        line += ". ";
+        line += listed.next().unwrap_or(&step.message);
+    }
     line
 }
 

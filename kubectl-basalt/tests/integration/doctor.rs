@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use crypto::pki::{EncryptionAlgorithm, generate_ca};
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Secret;
 use kubectl_basalt::{
     cause::Explainer,
     cluster::MACHINE_RECORD,
     doctor::{
         Diagnosis, Facts, Level,
         etcd::{Members, clusters_with_members},
-        required_secrets,
+        secrets::{Stored, to_read},
         sites::Sites,
     },
     object::{ListError, Objects},
@@ -24,7 +25,7 @@ use serde_json::{Value, json};
 const NOW: &str = "2026-02-01T00:00:00Z";
 const BACKUP: &str = "operations.cluster.x-k8s.io/last-backup";
 
-fn objects(change: impl Fn(&mut Vec<Value>)) -> Objects {
+pub fn objects(change: impl Fn(&mut Vec<Value>)) -> Objects {
     let reference = |kind: &str| json!({"kind": kind, "name": "c"});
     let object = |kind: &str, spec: Value, conditions: Value| {
         let labels =
@@ -176,12 +177,16 @@ fn installation() -> [Value; 5] {
 }
 
 /// Returns the facts of a run with all options that found nothing.
-fn facts() -> Facts {
+pub fn facts() -> Facts {
+    let secrets = to_read(&objects(|_| {})).into_keys();
     Facts {
         now: NOW.parse().unwrap(),
         clock_difference: Some(SignedDuration::ZERO),
         missing_rights: Some(BTreeMap::new()),
-        missing_secrets: Some(Vec::new()),
+        secrets: Some(Stored(
+            secrets.map(|name| (name, Secret::default())).collect(),
+        )),
+        add_ons: BTreeMap::new(),
         sites: Some(Sites {
             orphans: Some(orphans::Report::default()),
             ..Sites::default()
@@ -203,7 +208,7 @@ fn levels(found: &[(&'static str, Level, String)]) -> Vec<(&'static str, Level)>
 }
 
 /// Returns the checks that found something.
-fn problems_with(objects: &Objects, facts: &Facts) -> Vec<(&'static str, Level, String)> {
+pub fn problems_with(objects: &Objects, facts: &Facts) -> Vec<(&'static str, Level, String)> {
     let diagnosis = Diagnosis::new(objects, facts);
     let found = diagnosis
         .checks
@@ -503,14 +508,14 @@ fn checks_are_skipped_if_their_objects_cannot_be_read() {
 #[test]
 fn lists_secrets_of_initialized_clusters() {
     let names = |objects: &Objects| {
-        required_secrets(objects)
-            .into_iter()
+        to_read(objects)
+            .into_keys()
             .map(|secret| secret.name)
             .collect::<Vec<_>>()
     };
     assert_eq!(
         names(&objects(|_| {})),
-        ["c-ca", "c-etcd", "c-proxy", "c-sa", "c-kubeconfig", "login"]
+        ["c-ca", "c-etcd", "c-kubeconfig", "c-proxy", "c-sa", "login"]
     );
     assert_eq!(
         names(&objects(|all| all[0]["status"] = json!({}))),

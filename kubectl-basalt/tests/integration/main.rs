@@ -6,12 +6,14 @@
     reason = "helpers of tests fail as tests do"
 )]
 
+mod add_ons;
 mod cures;
 mod doctor;
 mod new;
 mod outages;
 mod plan;
 mod registry;
+mod secrets;
 mod sites;
 mod states;
 mod watch;

@@ -185,6 +185,132 @@ fn names_what_follows_from_an_edit_of_an_entry() {
 }
 
 #[test]
+fn warns_of_fields_that_do_more_or_less_than_expected() {
+    let autoscaler = "cluster.x-k8s.io/cluster-api-autoscaler-node-group";
+    let limits = |max| {
+        format!(
+            "metadata: {{annotations: {{{autoscaler}-min-size: '1', {autoscaler}-max-size: '{max}'}}}}"
+        )
+    };
+    let annotation = |name| format!("metadata: {{annotations: {{{name}: ''}}}}");
+    let complete = "healthCheck: {checks: {nodeStartupTimeoutSeconds: 1, unhealthyNodeConditions: \
+                    [{type: Ready}]}, remediation: {triggerIf: {unhealthyInRange: '[1-2]'}}}";
+    for (fields, expected) in [
+        (
+            "healthCheck: {remediation: {maxInFlight: 1}}",
+            "set checks.unhealthyNodeConditions",
+        ),
+        (
+            "healthCheck: {checks: {nodeStartupTimeoutSeconds: 0}}",
+            "set remediation.triggerIf",
+        ),
+        (
+            "healthCheck: {enabled: false, remediation: {maxInFlight: 1}}",
+            "",
+        ),
+        (complete, ""),
+        ("metadata: {labels: {disktype: ssd}}", "not their Nodes"),
+        (
+            "metadata: {labels: {a.node.cluster.x-k8s.io/b: c, node-role.kubernetes.io/d: ''}}",
+            "",
+        ),
+        ("deletion: {nodeDrainTimeoutSeconds: 0}", "0 means no limit"),
+        ("readinessGates: [{conditionType: A}]", "until a controller"),
+        (&limits(10), "may ask for 10 machines; add 7"),
+        (&limits(3), ""),
+        (
+            &annotation("cluster.x-k8s.io/remediate-machine"),
+            "counts as unhealthy",
+        ),
+        (
+            &annotation("pre-drain.delete.hook.machine.cluster.x-k8s.io/a"),
+            "until something",
+        ),
+        (
+            &annotation("topology.cluster.x-k8s.io/upgrade-concurrency"),
+            "has no effect there",
+        ),
+        (&annotation("example.com/owner"), ""),
+    ] {
+        let plan = plan("replicas: 2", &format!("replicas: 2\n        {fields}"));
+        let warnings: String = plan.warnings.iter().cloned().collect();
+        assert!(
+            warnings.contains(expected) && plan.unknown.is_empty(),
+            "{plan}"
+        );
+        assert_eq!(warnings.is_empty(), expected.is_empty(), "{plan}");
+    }
+}
+
+#[test]
+fn a_later_time_delays_no_other_edit() {
+    let later = "replicas: 2\n        rollout: {after: '2100-01-01T00:00:00Z'}";
+    let alone = plan("replicas: 2", later).to_string();
+    assert!(
+        alone.contains("when 2100-01-01T00:00:00Z has passed"),
+        "{alone}"
+    );
+    let both = plan("replicas: 2", &format!("{later}\n        failureDomain: b")).to_string();
+    assert!(
+        both.contains("machines at once") && !both.contains("has passed"),
+        "{both}"
+    );
+}
+
+#[test]
+fn an_upgrade_waits_for_earlier_groups() {
+    let annotation =
+        |name| json!({"annotations": {format!("topology.cluster.x-k8s.io/{name}"): ""}});
+    for (field, value, expected) in [
+        (
+            "metadata",
+            annotation("hold-upgrade-sequence"),
+            "annotation of first that holds",
+        ),
+        (
+            "rollout",
+            json!({"strategy": {"type": "OnDelete"}}),
+            "the old machines of first",
+        ),
+        ("metadata", annotation("defer-upgrade"), ""),
+    ] {
+        let plan = plan_with("v1.37.", "v1.38.", |facts| {
+            let mut first = json!({"name": "first", "class": "workers", "replicas": 1});
+            first[field] = value.clone();
+            let Change { before, after, .. } = &mut facts.changes[0];
+            for cluster in before.iter_mut().chain([after]) {
+                let groups = &mut cluster.data["spec"]["topology"]["workers"]["machineDeployments"];
+                groups.as_array_mut().unwrap().insert(0, first.clone());
+            }
+            let running = RUNNING
+                .replace(": workers", ": first")
+                .replace("name: d", "name: e");
+            let running: Vec<Value> =
+                serde_saphyr::from_str(&running.replace("name: m", "name: n2")).unwrap();
+            facts.stored.extend(running.into_iter().skip(1).map(object));
+        });
+        let mut notes = plan.notes.iter();
+        let note = notes.find(|note| note.starts_with("demo, workers"));
+        assert_eq!(note.is_none(), expected.is_empty(), "{plan}");
+        assert!(note.is_none_or(|note| note.contains(expected)), "{plan}");
+    }
+}
+
+#[test]
+fn blocks_an_argument_that_etcd_has_dropped() {
+    let variable = "- {name: controlPlaneArguments, value: {etcd: {experimental-a: b}}}";
+    let plan = plan_with(
+        "- name: size",
+        &format!("{variable}\n    - name: size"),
+        |facts| {
+            facts.stored[0].data["spec"]["replicas"] = json!(1);
+        },
+    );
+    let obstacles = plan.blockers.iter().map(|blocker| blocker.obstacle);
+    assert!(obstacles.eq([Obstacle::Version]), "{plan}");
+}
+
+#[test]
 fn does_not_know_which_coredns_kubeadm_has_installed() {
     let plan = plan("vmTemplate:", "coreDNS: v1.11.1\n        vmTemplate:");
     assert!(plan.to_string().contains("a later CoreDNS"), "{plan}");
@@ -410,4 +536,25 @@ fn reads_files_as_editors_save_them() {
         let error = format!("{:#}", manifest::objects(&text).unwrap_err());
         assert!(error.contains(problem), "{error}");
     }
+}
+
+#[test]
+fn a_refused_login_blocks_new_machines_unless_the_file_replaces_it() {
+    let with_refusal = |secret: &'static str| {
+        plan_with("replicas: 2", "replicas: 3", |facts| {
+            let cluster = &mut facts.changes[0].after.data;
+            cluster["spec"]["infrastructureRef"] = json!({"kind": "DCSCluster", "name": "s"});
+            let login =
+                json!({"type": "CredentialsValid", "status": "False", "reason": "LockedOut"});
+            facts.stored.push(object(json!({
+                "kind": "DCSCluster",
+                "metadata": {"name": "s"},
+                "spec": {"credentialSecretRef": {"name": secret}},
+                "status": {"conditions": [login]},
+            })));
+        })
+    };
+    let blocked = with_refusal("dcs-credentials").to_string();
+    assert!(blocked.contains("cannot log in to its site"), "{blocked}");
+    assert!(with_refusal("earlier").blockers.is_empty());
 }

@@ -246,11 +246,13 @@ fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
         messages::WOULD_BE_BLOCKED,
     ];
     let of_core = [
+        "(hooks: pre-terminate.delete.hook.machine.cluster.x-k8s.io/kcp-cleanup)",
         "Node.status.nodeInfo.kubeletVersion",
         "Waiting for Cluster",
         "Waiting for a Node with",
         "deletionTimestamp set, but still not removed from the Node",
         "do not exist",
+        "hooks are blocking",
         "not established yet",
         "preflight check failed",
         "version skew policy",

@@ -7,6 +7,7 @@ use kubectl_basalt::{
     object::Objects,
     registry::Registry,
     report::Report,
+    text,
     watch::{Sample, Verdict},
 };
 use serde_json::{Value, json};
@@ -86,6 +87,59 @@ fn the_topology_does_not_block_a_deletion() {
         all[0]["status"]["conditions"][0]["reason"] = json!("Deleting");
     });
     assert!(!deleting.contains(&Verdict::Final), "{deleting:?}");
+}
+
+#[test]
+fn names_what_a_deletion_waits_for() {
+    for (reason, message, holder) in [
+        (
+            "DrainingNode",
+            "Drain not completed yet:\n* Pod a/web: cannot evict pod as it would violate the pod's \
+             disruption budget. The disruption budget shop needs 1 healthy pods",
+            "budget shop",
+        ),
+        (
+            "WaitingForVolumeDetach",
+            "Waiting:\n* PersistentVolumeClaims: a/data",
+            "a/data",
+        ),
+        (
+            "WaitingForPreTerminateHook",
+            "Waiting (hooks: a/backup)",
+            "a/backup",
+        ),
+    ] {
+        let start = Timestamp::UNIX_EPOCH;
+        let mut all: Vec<Value> = serde_saphyr::from_str(SETTLED).unwrap();
+        all[2]["kind"] = json!("Machine");
+        all[2]["metadata"]["deletionTimestamp"] = json!(start);
+        all[2]["status"]["conditions"][0] = json!({
+            "type": "Deleting", "status": "True", "reason": reason, "message": message,
+            "lastTransitionTime": start,
+        });
+        let objects = Objects::new(serde_json::from_value(all.into()).unwrap());
+        let now = start + Duration::from_secs(25);
+        let registry = Registry::load().unwrap();
+        let report = Report::new(&objects, Vec::new(), None, &registry, now).unwrap();
+        let progress = Sample::new(&objects, &report, now).to_string();
+        for shown in [progress, text::why(&report, now).unwrap()] {
+            assert!(shown.contains(holder), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn names_the_hook_that_holds_an_upgrade() {
+    let mut all: Vec<Value> = serde_saphyr::from_str(SETTLED).unwrap();
+    all[0]["status"]["conditions"][0] = json!({
+        "type": "TopologyReconciled", "status": "False", "reason": "ClusterUpgrading",
+        "message": "Upgrading\n  * Following hooks are blocking upgrade: BeforeClusterUpgrade: a/b",
+    });
+    let objects = Objects::new(serde_json::from_value(all.into()).unwrap());
+    let now = Timestamp::UNIX_EPOCH;
+    let report = Report::new(&objects, Vec::new(), None, &Registry::load().unwrap(), now).unwrap();
+    let why = text::why(&report, now).unwrap();
+    assert!(why.contains("BLOCKED") && why.contains("a/b"), "{why}");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Variables of the ClusterClass, from their schemas.
 
+use anyhow::Result;
 use kubectl_basalt::{
-    class::variables::Replaces,
+    class::variables::{Replaces, Scope, effects},
     object::{is_empty, items},
 };
 use serde_json::Value;
@@ -12,7 +13,7 @@ const INTRODUCTION: &str = "\
 # Variables of the class
 
 The [file of a cluster](../clusters.md) sets these variables of `basalt-v1`. A group can override
-those that replace *all machines* or *workers*; only the machines whose value changes are replaced.
+those whose change replaces machines *by group*; only the machines whose value changes are replaced.
 
 Beside the limits in the table, all [bootstrap data](../boot-data.md) of one machine must fit into 1 MiB.
 
@@ -21,24 +22,30 @@ Beside the limits in the table, all [bootstrap data](../boot-data.md) of one mac
 ";
 
 /// Returns the page for the spec of the class.
-pub fn page(class: &Value) -> String {
+pub fn page(class: &Value) -> Result<String> {
+    let effects = effects(class)?;
     let mut page = INTRODUCTION.to_owned();
     for variable in items(&class["variables"]) {
         let name = variable["name"].as_str().unwrap_or_default();
-        let replaces = match Replaces::of(name) {
+        let effect = effects[name];
+        let machines = match effect.replaces {
             Replaces::Nothing => "nothing",
             Replaces::ControlPlane => "the control plane",
             Replaces::Workers => "workers",
             Replaces::All => "all machines",
         };
+        let replaces = match effect.scope {
+            Scope::Cluster => machines.to_owned(),
+            Scope::Group => format!("{machines}, by group"),
+        };
         page += &rows(
             name,
             &variable["schema"]["openAPIV3Schema"],
             variable["required"] == true,
-            replaces,
+            &replaces,
         );
     }
-    page
+    Ok(page)
 }
 
 fn rows(path: &str, schema: &Value, is_required: bool, replaces: &str) -> String {

@@ -62,7 +62,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         installer_arguments::Arguments::command(),
     ];
     pages.insert("flags.md", flags::page(&managers, &others));
-    pages.insert("class.md", class::page(&kubectl_basalt::class::spec()?));
+    pages.insert("class.md", class::page(&kubectl_basalt::class::spec()?)?);
     pages.insert("metrics.md", metrics::page());
     pages.insert("events.md", events::page(&Registry::load()?));
     println!("{}", serde_json::to_string(&pages)?);

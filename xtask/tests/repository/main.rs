@@ -7,6 +7,7 @@
 )]
 
 mod dependencies;
+mod effects;
 mod frozen_templates;
 mod libraries;
 mod links;

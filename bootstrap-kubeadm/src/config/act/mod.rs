@@ -312,7 +312,8 @@ impl Actor {
         report.set_certificates_available();
         let rendered = render::init(facts, spec, certificates, resolved);
         self.record_endpoint(facts, report).await?;
-        self.store_data_secret(facts, rendered, report).await?;
+        self.store_data_secret(facts, rendered, resolved, report)
+            .await?;
         Ok(Outcome::AwaitChange)
     }
 
@@ -403,7 +404,8 @@ impl Actor {
             Err(missing) => return missing_certificates(missing, true, report),
         };
         let rendered = render::join(facts, &spec, &certificates, &resolved, control_plane);
-        self.store_data_secret(facts, rendered, report).await?;
+        self.store_data_secret(facts, rendered, &resolved, report)
+            .await?;
         self.release_lock(facts).await;
         Ok(Outcome::Requeue(self.settings.token_ttl / 3))
     }
@@ -465,10 +467,12 @@ impl Actor {
         &self,
         facts: &Facts,
         rendered: Result<Vec<u8>, render::Error>,
+        resolved: &ResolvedReferences,
         report: &mut Report,
     ) -> Result<(), ReconcileError> {
         let created = rendered.and_then(|value| data_secret::new_secret(facts, value));
         let mut secret = created.map_err(|error| refuse(&error, report))?;
+        data_secret::record_copies(&mut secret, resolved);
         if fault::around("create-data-secret", self.writer.create(&secret))
             .await?
             .is_none()

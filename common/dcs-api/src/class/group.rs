@@ -1,12 +1,13 @@
 //! The groups of machines that `spec.topology` of a Cluster describes.
 
+use cluster_api::etcd::{Minor, installed_with};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::variables::{Variables, Version};
+use super::variables::{Taint, Variables, Version};
 use crate::identity::Amounts;
 use crate::volumes::Storage;
 
@@ -47,6 +48,7 @@ pub struct GroupSpec {
     pub failure_domain: Option<String>,
     /// How machines are replaced.
     pub rollout: Rollout,
+    taints: Vec<Taint>,
     variables: Overrides,
 }
 
@@ -177,6 +179,15 @@ impl Group {
         self.release()?.etcd.as_deref()
     }
 
+    /// Returns the minor release of its etcd: that of the tag, or else that of kubeadm.
+    pub fn etcd_minor(&self) -> Option<Minor> {
+        let tagged = self.etcd().and_then(|tag| tag.parse().ok());
+        match tagged {
+            Some(release) => Some(cluster_api::version::Version::minor(&release)),
+            None => installed_with(&self.version.parse().ok()?),
+        }
+    }
+
     /// Returns the VM template of its version.
     pub fn vm_template(&self) -> Option<&str> {
         Some(&self.release()?.vm_template)
@@ -303,6 +314,14 @@ impl Group {
     /// Returns whether machines are replaced only when the user deletes them.
     pub fn waits_for_deletions(&self) -> bool {
         self.spec.rollout.strategy.r#type == "OnDelete"
+    }
+
+    /// Returns whether the file gives its nodes a taint that keeps pods away.
+    pub fn repels_pods(&self) -> bool {
+        let of_variable = self.variables.taints.iter();
+        let of_variable = of_variable.filter(|_| !self.is_control_plane());
+        let mut taints = self.spec.taints.iter().chain(of_variable);
+        taints.any(|taint| taint.effect != "PreferNoSchedule")
     }
 
     /// Returns an annotation of the group.

@@ -18,15 +18,6 @@ use crate::{
 /// Name of the class.
 pub const NAME: &str = "basalt-v1";
 
-/// The variables that the class copies to fields of the `DCSCluster`.
-const COPIED: [(&str, &str); 5] = [
-    ("spec.volumes", "volumes"),
-    ("spec.controlPlaneLoadBalancer", "controlPlaneEndpoint"),
-    ("spec.failureDomains", "failureDomains"),
-    ("spec.identityRef.name", "identity"),
-    ("spec.serviceAddresses", "serviceAddresses"),
-];
-
 /// A Cluster of the class.
 #[derive(Debug)]
 pub struct Definition {
@@ -87,18 +78,4 @@ impl Definition {
             ..DCSClusterSpec::default()
         }
     }
-}
-
-/// Returns what a rule says about [`Definition::infrastructure`], with the names of the variables.
-pub fn in_terms_of_variables(text: &str) -> String {
-    let renamed = COPIED.iter().find_map(|(field, variable)| {
-        let rest = text.strip_prefix(field)?;
-        Some(format!("spec.topology.variables[{variable}].value{rest}"))
-    });
-    renamed
-        .as_deref()
-        .unwrap_or(text)
-        .replace("controlPlaneLoadBalancer", "controlPlaneEndpoint")
-        .replace("correct identityRef", "correct the variable")
-        .replace(" of the DCSCluster", "")
 }

@@ -10,7 +10,8 @@ use kubeadm::api::validation::is_subdomain;
 
 use super::{DNS_LABEL, Errors, ValidationResult, is_dns_label, load_balancer, template_metadata};
 use crate::{
-    DCSCluster, DCSClusterSpec, DCSClusterTemplate, cluster::LoadBalancerType, service_addresses,
+    DCSCluster, DCSClusterSpec, DCSClusterTemplate, Paths, cluster::LoadBalancerType,
+    service_addresses,
 };
 
 /// Validates a `DCSCluster`.
@@ -35,8 +36,8 @@ fn cluster_alone(new: &DCSCluster) -> Errors {
     let balancer = &new.spec.control_plane_load_balancer;
     name(&new.name_any(), &mut errors);
     cluster_spec(spec, "spec", &mut errors);
-    addresses_for_services(spec, &mut errors);
-    volumes(spec, &mut errors);
+    addresses_for_services(spec, &Paths::FIELDS, &mut errors);
+    volumes(spec, &Paths::FIELDS, &mut errors);
     if balancer.type_ == LoadBalancerType::Internal && balancer.host.parse::<Ipv4Addr>().is_err() {
         errors.add(
             "spec.controlPlaneLoadBalancer.host",
@@ -69,13 +70,13 @@ pub(super) fn name(name: &str, errors: &mut Errors) {
     }
 }
 
-pub(super) fn volumes(spec: &DCSClusterSpec, errors: &mut Errors) {
+pub(super) fn volumes(spec: &DCSClusterSpec, paths: &Paths, errors: &mut Errors) {
     if spec
         .volumes
         .as_ref()
         .is_some_and(|volumes| volumes.storage().next().is_none())
     {
-        errors.add("spec.volumes", "must list datastores or datastoreClusters");
+        errors.add(paths.volumes, "must list datastores or datastoreClusters");
     }
 }
 
@@ -90,11 +91,11 @@ pub fn abandoned_volumes(stored: &DCSCluster, new: &DCSClusterSpec) -> Option<St
     })
 }
 
-pub(super) fn addresses_for_services(spec: &DCSClusterSpec, errors: &mut Errors) {
+pub(super) fn addresses_for_services(spec: &DCSClusterSpec, paths: &Paths, errors: &mut Errors) {
     let endpoint = spec.control_plane_load_balancer.host.parse::<IpAddr>().ok();
     let mut seen = BTreeSet::new();
     for (index, item) in spec.service_addresses.iter().enumerate() {
-        let field = format!("spec.serviceAddresses[{index}]");
+        let field = format!("{}[{index}]", paths.service_addresses);
         if service_addresses::bounds(item).is_none() {
             let forms = "an IP address, a range such as 10.0.1.100-10.0.1.119, or a subnet such \
                          as 10.0.1.128/28";
@@ -103,7 +104,8 @@ pub(super) fn addresses_for_services(spec: &DCSClusterSpec, errors: &mut Errors)
         let problem = service_addresses::of_item(item).find_map(|address| {
             if Some(address) == endpoint {
                 Some(format!(
-                    "{address} is also controlPlaneLoadBalancer.host; use other addresses"
+                    "{address} is also {}; use other addresses",
+                    paths.host
                 ))
             } else if seen.len() == service_addresses::MAXIMUM {
                 Some(format!(

@@ -1,19 +1,24 @@
 //! Validation rules for the component that serves the address of the API server.
 
-use crate::cluster::{LoadBalancer, LoadBalancerType};
+use crate::{
+    Paths,
+    cluster::{LoadBalancer, LoadBalancerType},
+};
 
 /// Port on which API servers listen unless kubeadm's `localAPIEndpoint.bindPort` is set.
 pub const API_SERVER_PORT: i32 = 6443;
 
 /// Warns about a virtual address for which the provider has no image. `has_default` is whether it
 /// has a default image.
-pub fn missing_image(balancer: &LoadBalancer, has_default: bool) -> Option<String> {
+pub fn missing_image(balancer: &LoadBalancer, has_default: bool, paths: &Paths) -> Option<String> {
     (balancer.type_ == LoadBalancerType::Internal && balancer.image.is_none() && !has_default).then(
         || {
-            "spec.controlPlaneLoadBalancer.image: without it, the provider does not serve the \
-             virtual IP address; set it or the provider's flag --load-balancer-image, or add a \
-             static pod to files of the KubeadmControlPlane"
-                .to_owned()
+            format!(
+                "{}.image: without it, the provider does not serve the virtual IP address; set it \
+                 or the provider's flag --load-balancer-image, or add a static pod to files of the \
+                 KubeadmControlPlane",
+                paths.endpoint
+            )
         },
     )
 }

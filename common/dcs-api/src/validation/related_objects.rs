@@ -8,7 +8,9 @@ use std::{collections::BTreeSet, net::IpAddr};
 use cluster_api::FieldError;
 use kube::ResourceExt;
 
-use crate::{DCSCluster, DCSIpHostnamePool, addressing, cluster::virtual_address, pool::PoolEntry};
+use crate::{
+    DCSCluster, DCSIpHostnamePool, Paths, addressing, cluster::virtual_address, pool::PoolEntry,
+};
 
 /// Returns the field of a pool that has an IP address.
 fn place(pool: &DCSIpHostnamePool, address: &str) -> Option<String> {
@@ -33,6 +35,7 @@ pub fn cluster_address<'a>(
     old: Option<&DCSCluster>,
     new: &DCSCluster,
     pools: impl IntoIterator<Item = &'a DCSIpHostnamePool>,
+    paths: &Paths,
 ) -> Vec<FieldError> {
     let Some(address) =
         virtual_address(new).filter(|address| old.and_then(virtual_address) != Some(*address))
@@ -48,7 +51,7 @@ pub fn cluster_address<'a>(
             "{address} is already used by a node: {place} of DCSIpHostnamePool {pool}; use \
              another address"
         );
-        FieldError::new("spec.controlPlaneLoadBalancer.host", message)
+        FieldError::new(format!("{}.host", paths.endpoint), message)
     };
     taken.map(error).collect()
 }
@@ -58,7 +61,9 @@ pub fn cluster_address<'a>(
 pub fn other_clusters<'a>(
     new: &DCSCluster,
     clusters: impl IntoIterator<Item = &'a DCSCluster>,
+    paths: &Paths,
 ) -> Vec<String> {
+    let path = paths.endpoint;
     let own = &new.spec.control_plane_load_balancer;
     let vrid = |cluster: &DCSCluster| cluster.spec.control_plane_load_balancer.vrid;
     let is_other = |other: &&DCSCluster| {
@@ -75,7 +80,7 @@ pub fn other_clusters<'a>(
         let Some((address, its_address)) = virtual_address(new).zip(virtual_address(other)) else {
             return ((&own.host, own.port) == (&its.host, its.port)).then(|| {
                 format!(
-                    "spec.controlPlaneLoadBalancer.host: {}:{} is also the endpoint of {name}; in \
+                    "{path}.host: {}:{} is also the endpoint of {name}; in \
                      the same network, it can lead to only one of the clusters",
                     own.host, own.port
                 )
@@ -83,13 +88,13 @@ pub fn other_clusters<'a>(
         };
         if its_address == address {
             return Some(format!(
-                "spec.controlPlaneLoadBalancer.host: {address} is also the virtual IP address of \
+                "{path}.host: {address} is also the virtual IP address of \
                  {name}; in the same network, this cluster gets no control plane machine"
             ));
         }
         let id = vrid(other).filter(|id| Some(*id) == vrid(new))?;
         Some(format!(
-            "spec.controlPlaneLoadBalancer.vrid: {id} is also the router ID of {name}; in the \
+            "{path}.vrid: {id} is also the router ID of {name}; in the \
              same network, one of the clusters loses its address"
         ))
     };
@@ -106,6 +111,7 @@ pub fn other_clusters<'a>(
 pub fn endpoint<'a>(
     new: &DCSCluster,
     pools: impl IntoIterator<Item = &'a DCSIpHostnamePool>,
+    paths: &Paths,
 ) -> Option<String> {
     let host = &new.spec.control_plane_load_balancer.host;
     let address: IpAddr = host.parse().ok()?;
@@ -134,9 +140,7 @@ pub fn endpoint<'a>(
              cluster can get it"
         )
     };
-    Some(format!(
-        "spec.controlPlaneLoadBalancer.host: {host} {message}"
-    ))
+    Some(format!("{}.host: {host} {message}", paths.endpoint))
 }
 
 /// Rejects nodes with the virtual IP address of a cluster. Existing conflicts are not reported
@@ -260,13 +264,13 @@ mod tests {
             (cluster("ns", "external", "10.0.0.7"), None),
             (cluster("other", "internal", "10.0.0.7"), None),
         ] {
-            let errors = cluster_address(None, &cluster, &pools);
+            let errors = cluster_address(None, &cluster, &pools, &Paths::FIELDS);
             assert_eq!(errors.is_empty(), expected.is_none(), "{errors:?}");
             if let Some(place) = expected {
                 assert_eq!(errors[0].field, "spec.controlPlaneLoadBalancer.host");
                 assert!(errors[0].message.contains(place), "{errors:?}");
                 assert!(
-                    cluster_address(Some(&cluster), &cluster, &pools).is_empty(),
+                    cluster_address(Some(&cluster), &cluster, &pools, &Paths::FIELDS).is_empty(),
                     "the conflict exists already"
                 );
             }
@@ -300,8 +304,9 @@ mod tests {
             pool("ns", "10.0.0.7", false),
             pool("other", "10.2.0.7", false),
         ];
-        let warned =
-            |type_, host| endpoint(&cluster("ns", type_, host), &pools).unwrap_or_default();
+        let warned = |type_, host| {
+            endpoint(&cluster("ns", type_, host), &pools, &Paths::FIELDS).unwrap_or_default()
+        };
         assert!(
             warned("internal", "10.2.0.9")
                 .contains("outside the subnets in spec.pool of DCSIpHostnamePool p;")
@@ -315,7 +320,11 @@ mod tests {
             ""
         );
         assert_eq!(
-            endpoint(&cluster("ipam", "internal", "10.0.0.9"), &pools),
+            endpoint(
+                &cluster("ipam", "internal", "10.0.0.9"),
+                &pools,
+                &Paths::FIELDS
+            ),
             None
         );
     }
@@ -340,7 +349,7 @@ mod tests {
     #[test]
     fn warns_of_same_address_or_router_id_without_naming_other_namespaces() {
         let other = [cluster("other", "internal", "10.0.0.7")];
-        let warned = |new: &DCSCluster| other_clusters(new, &other).join("");
+        let warned = |new: &DCSCluster| other_clusters(new, &other, &Paths::FIELDS).join("");
         assert!(
             warned(&cluster("ns", "internal", "10.0.0.7"))
                 .contains("address of a DCSCluster of another namespace;")

@@ -246,6 +246,7 @@ fn warns_about_load_balancer_that_needs_other_settings() {
         missing_image(
             &internal(image).spec.control_plane_load_balancer,
             has_default,
+            &crate::Paths::FIELDS,
         )
     };
     assert!(

@@ -1,7 +1,7 @@
 //! Checks etcd's rules for the step from the release of its members to that of new Machines.
 
 use cluster_api::{
-    etcd::{REQUIREMENTS, Requirement, installed_with},
+    etcd::{REQUIREMENTS, Requirement, installed_with, lacks_flag},
     messages::LOCAL_ETCD,
     version::Version,
 };
@@ -33,7 +33,7 @@ pub fn etcd_target(desired: &DesiredState) -> EtcdTarget {
         .flat_map(|local| &local.extra_args)
         .map(|argument| &argument.name);
     let removed_flag = flags
-        .find(|name| minor >= Some((3, 7)) && name.starts_with("experimental-"))
+        .find(|name| minor.is_some_and(|minor| lacks_flag(minor, name)))
         .cloned();
     EtcdTarget {
         minor,

@@ -415,5 +415,10 @@ async fn wait_with_running_vm(
             || format!("the Machine reports {deleting:?}"),
         ))
     })
-    .await
+    .await?;
+    let kubeconfig = &environment.management.kubeconfig;
+    let why = super::doctor::plugin(environment, kubeconfig, shape, &["why"]).await?;
+    let why = String::from_utf8(why.stdout)?;
+    ensure!(why.contains(cause), "why does not name {cause}:\n{why}");
+    Ok(())
 }

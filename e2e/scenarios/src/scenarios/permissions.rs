@@ -167,6 +167,12 @@ const RARELY_USED: &[Exception] = &[
         verb: "patch",
         resource_suffix: "clusterresourcesetbindings",
     },
+    // For add-ons that are switched off, which only a scenario of `--soak` has.
+    Exception {
+        providers: &[DCS],
+        verb: "patch",
+        resource_suffix: "clusterresourcesetbindings",
+    },
     // For rotations of clusters with backups.
     Exception {
         providers: &[CONTROL_PLANE],

@@ -6,6 +6,7 @@ begin-update: an update in place; crashed in its own scenario
 cluster-address-pool: a cluster with addresses for Services
 cluster-delete-rule: a rule needs two control plane machines
 cluster-endpoint: the DCSCluster has its endpoint from the start
+cluster-forget-add-ons: a Cluster that no longer selects an add-on
 cluster-put-rule: a rule needs two control plane machines
 cluster-record-rule: a rule needs two control plane machines
 cluster-record-silence: an account that is locked

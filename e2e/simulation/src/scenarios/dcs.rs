@@ -50,6 +50,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
     effects: || {
         dcs_controller::effects()
             .filter(|effect| !volumes::EFFECTS.contains(effect))
+            // The model of core has no add-ons.
+            .filter(|effect| !dcs_controller::controllers::add_ons::EFFECTS.contains(effect))
             .collect()
     },
     run: |world| run(world).boxed(),

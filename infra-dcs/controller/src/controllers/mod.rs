@@ -1,6 +1,7 @@
 //! The controllers, and what they share. `disks` is the part of the pool controller that manages
 //! persistent disks, and `volumes` serves the claims of pods.
 
+pub mod add_ons;
 pub mod cluster;
 pub mod decision;
 pub mod disks;

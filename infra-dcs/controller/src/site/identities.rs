@@ -21,7 +21,7 @@ pub enum AccessError {
     Credentials(#[from] CredentialsError),
     /// The identity with this name does not exist.
     #[error(
-        "DCSClusterIdentity {0} does not exist; correct identityRef, or ask an administrator to \
+        "DCSClusterIdentity {0} does not exist; correct the name, or ask an administrator to \
          create it"
     )]
     IdentityNotFound(String),

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use dcs_api::{
-    DCSCluster,
-    class::{Definition, in_terms_of_variables},
+    DCSCluster, Paths,
+    class::Definition,
     limits::LimitCheck,
     validation::{
         ValidationResult, abandoned_volumes,
@@ -50,16 +50,14 @@ pub(super) fn admit(
     let before = old.as_ref().map(|old| infrastructure(caches, old));
     let conflicts = |definition: &Definition| {
         let infra = infrastructure(caches, definition);
-        let mut found = related_to_cluster(caches, before.as_ref(), &infra)
+        let mut found = related_to_cluster(caches, before.as_ref(), &infra, &Paths::VARIABLES)
             .unwrap_or_else(|errors| errors.iter().map(ToString::to_string).collect());
         found.extend(doubts_about_endpoint(
             caches,
             &infra,
             has_load_balancer_image,
+            &Paths::VARIABLES,
         ));
-        for text in &mut found {
-            *text = in_terms_of_variables(text);
-        }
         found.extend(exceeded_limits(caches, &infra, definition));
         found.extend(definition.groups.iter().filter_map(|group| {
             let key = ObjectKey::of(&definition.cluster).with_name(group.pool()?);
@@ -104,7 +102,7 @@ fn exceeded_limits(caches: &Caches, infra: &DCSCluster, definition: &Definition)
         limits.group(group);
     }
     for storage in infra.spec.volumes.iter().flat_map(Volumes::storage) {
-        limits.storage(&in_terms_of_variables("spec.volumes"), storage);
+        limits.storage(Paths::VARIABLES.volumes, storage);
     }
     limits.take().iter().map(ToString::to_string).collect()
 }

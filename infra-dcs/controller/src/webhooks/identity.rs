@@ -4,7 +4,10 @@
 use std::sync::Arc;
 
 use cluster_api::labels::CLONED_FROM_NAME;
-use dcs_api::validation::{ValidationResult, ratchet};
+use dcs_api::{
+    Paths,
+    validation::{ValidationResult, ratchet},
+};
 use dcs_proto::credentials::is_same_site;
 use kube::{Resource, ResourceExt};
 use manager::{ObjectKey, webhook::FieldError};
@@ -16,13 +19,12 @@ use crate::{
     site::{AccessError, limits::LimitCheck},
 };
 
-const REFERENCE: &str = "spec.identityRef.name";
-
 /// Validates the access of a cluster to its identity, and its failure domains.
 pub(super) fn cluster(
     caches: &Caches,
     old: Option<&DCSCluster>,
     new: &DCSCluster,
+    paths: &Paths,
 ) -> ValidationResult {
     // A cluster that has lost its access can still be changed. One that gets another identity is
     // checked as a whole.
@@ -30,10 +32,10 @@ pub(super) fn cluster(
     let errors = |infra: &DCSCluster| match caches.identities.access(infra) {
         Ok(access) => access
             .identity
-            .map(|identity| failure_domains(&identity, infra))
+            .map(|identity| failure_domains(&identity, infra, paths))
             .unwrap_or_default(),
         Err(error @ AccessError::NamespaceNotAllowed { .. }) => {
-            vec![FieldError::new(REFERENCE, error.to_string())]
+            vec![FieldError::new(paths.identity, error.to_string())]
         }
         Err(error @ AccessError::OtherSite { .. }) => {
             vec![FieldError::new("spec.site", error.to_string())]
@@ -43,12 +45,13 @@ pub(super) fn cluster(
     let mut found = added(old_with_same, new, errors);
     match (caches.identities.named_by(new), new.spec.identity_name()) {
         (Some(identity), _) if old.is_some() && old_with_same.is_none() => {
-            found.extend(vm_at_other_site(caches, new, &identity));
+            found.extend(vm_at_other_site(caches, new, &identity, paths));
         }
         // As with a Secret, the order in which the objects are created does not matter.
         (None, Some(name)) => {
             return Ok(vec![format!(
-                "{REFERENCE}: {}",
+                "{}: {}",
+                paths.identity,
                 AccessError::IdentityNotFound(name.into())
             )]);
         }
@@ -158,12 +161,19 @@ fn within_limits<K: Resource + Serialize>(
     }
 }
 
-fn failure_domains(identity: &DCSClusterIdentity, infra: &DCSCluster) -> Vec<FieldError> {
+fn failure_domains(
+    identity: &DCSClusterIdentity,
+    infra: &DCSCluster,
+    paths: &Paths,
+) -> Vec<FieldError> {
     let Some(mut limits) = LimitCheck::new(identity) else {
         return Vec::new();
     };
     for (index, domain) in infra.spec.failure_domains.iter().enumerate() {
-        limits.compute_cluster(&format!("spec.failureDomains[{index}].name"), &domain.name);
+        limits.compute_cluster(
+            &format!("{}[{index}].name", paths.failure_domains),
+            &domain.name,
+        );
     }
     limits.take()
 }
@@ -174,6 +184,7 @@ fn vm_at_other_site(
     caches: &Caches,
     infra: &DCSCluster,
     identity: &DCSClusterIdentity,
+    paths: &Paths,
 ) -> Option<FieldError> {
     let machines = caches.machines_of_cluster(&ObjectKey::of(&*caches.cluster_of(infra)?));
     let urns = machines
@@ -187,7 +198,7 @@ fn vm_at_other_site(
         identity.name_any(),
         identity.spec.site
     );
-    Some(FieldError::new(REFERENCE, message))
+    Some(FieldError::new(paths.identity, message))
 }
 
 /// Returns the errors that the stored object does not have, so that narrower limits do not block

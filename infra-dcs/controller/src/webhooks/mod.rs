@@ -12,7 +12,10 @@ use cluster_api::{
     labels::{CLONED_FROM_NAME, DELETE_FOR_MOVE, MACHINE_FINALIZER},
     v1beta2::{Cluster, Machine},
 };
-use dcs_api::validation::{self, ValidationResult, related_objects};
+use dcs_api::{
+    Paths,
+    validation::{self, ValidationResult, related_objects},
+};
 use kube::ResourceExt;
 use manager::{
     ObjectKey, Webhooks,
@@ -264,9 +267,14 @@ fn validate_cluster(
     has_load_balancer_image: bool,
 ) -> ValidationResult {
     let (old, new) = objects::<DCSCluster>(request)?;
-    let related = related_to_cluster(caches, old.as_ref(), &new);
+    let related = related_to_cluster(caches, old.as_ref(), &new, &Paths::FIELDS);
     let mut warnings = both(validation::cluster(old.as_ref(), &new), related)?;
-    warnings.extend(doubts_about_endpoint(caches, &new, has_load_balancer_image));
+    warnings.extend(doubts_about_endpoint(
+        caches,
+        &new,
+        has_load_balancer_image,
+        &Paths::FIELDS,
+    ));
     Ok(warnings)
 }
 
@@ -275,24 +283,27 @@ fn related_to_cluster(
     caches: &Caches,
     old: Option<&DCSCluster>,
     new: &DCSCluster,
+    paths: &Paths,
 ) -> ValidationResult {
     let pools = caches.pools.all();
-    let mut taken = related_objects::cluster_address(old, new, pools.iter().map(AsRef::as_ref));
-    taken.extend(service_addresses::cluster(caches, old, new));
-    with_errors(identity::cluster(caches, old, new), taken)
+    let mut taken =
+        related_objects::cluster_address(old, new, pools.iter().map(AsRef::as_ref), paths);
+    taken.extend(service_addresses::cluster(caches, old, new, paths));
+    with_errors(identity::cluster(caches, old, new, paths), taken)
 }
 
 fn doubts_about_endpoint(
     caches: &Caches,
     infra: &DCSCluster,
     has_load_balancer_image: bool,
+    paths: &Paths,
 ) -> Vec<String> {
     let pools = caches.pools.all();
     let clusters = caches.infras.all();
     let balancer = &infra.spec.control_plane_load_balancer;
-    let image = validation::missing_image(balancer, has_load_balancer_image);
-    let subnet = related_objects::endpoint(infra, pools.iter().map(AsRef::as_ref));
-    let others = related_objects::other_clusters(infra, clusters.iter().map(AsRef::as_ref));
+    let image = validation::missing_image(balancer, has_load_balancer_image, paths);
+    let subnet = related_objects::endpoint(infra, pools.iter().map(AsRef::as_ref), paths);
+    let others = related_objects::other_clusters(infra, clusters.iter().map(AsRef::as_ref), paths);
     image.into_iter().chain(subnet).chain(others).collect()
 }
 

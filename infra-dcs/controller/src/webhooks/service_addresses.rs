@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use dcs_api::Paths;
 use kube::ResourceExt;
 use manager::webhook::FieldError;
 
@@ -41,10 +42,15 @@ fn used_by(pool: &DCSIpHostnamePool) -> BTreeMap<IpAddr, String> {
 
 /// Returns the conflicts of a cluster's addresses for Services, and of its endpoint with those of
 /// other clusters.
-pub fn cluster(caches: &Caches, old: Option<&DCSCluster>, new: &DCSCluster) -> Vec<FieldError> {
-    added_address(caches, old, new)
+pub fn cluster(
+    caches: &Caches,
+    old: Option<&DCSCluster>,
+    new: &DCSCluster,
+    paths: &Paths,
+) -> Vec<FieldError> {
+    added_address(caches, old, new, paths)
         .into_iter()
-        .chain(endpoint(caches, old, new))
+        .chain(endpoint(caches, old, new, paths))
         .collect()
 }
 
@@ -52,6 +58,7 @@ fn added_address(
     caches: &Caches,
     old: Option<&DCSCluster>,
     new: &DCSCluster,
+    paths: &Paths,
 ) -> Option<FieldError> {
     let before = old
         .map(|old| service_addresses::of_cluster(&old.spec))
@@ -84,12 +91,17 @@ fn added_address(
         .find_map(|pool| of_pool(pool));
     let (address, holder) = in_pool.or_else(|| added.iter().find_map(of_other))?;
     Some(FieldError::new(
-        "spec.serviceAddresses",
+        paths.service_addresses,
         format!("{address} is taken by {holder}; use other addresses"),
     ))
 }
 
-fn endpoint(caches: &Caches, old: Option<&DCSCluster>, new: &DCSCluster) -> Option<FieldError> {
+fn endpoint(
+    caches: &Caches,
+    old: Option<&DCSCluster>,
+    new: &DCSCluster,
+    paths: &Paths,
+) -> Option<FieldError> {
     let host = &new.spec.control_plane_load_balancer.host;
     if old.is_some_and(|old| old.spec.control_plane_load_balancer.host == *host) {
         return None;
@@ -103,7 +115,7 @@ fn endpoint(caches: &Caches, old: Option<&DCSCluster>, new: &DCSCluster) -> Opti
         new,
     )?;
     Some(FieldError::new(
-        "spec.controlPlaneLoadBalancer.host",
+        format!("{}.host", paths.endpoint),
         format!("{host} is in {holder}; use another address"),
     ))
 }

@@ -2,10 +2,7 @@
 //!
 //! The file says what should run, and not what runs, so nothing here is refused.
 
-use cluster_api::{
-    etcd::{Minor, REQUIREMENTS, installed_with},
-    version::Version,
-};
+use cluster_api::{etcd::REQUIREMENTS, version::Version};
 
 use super::Findings;
 use crate::class::Group;
@@ -21,8 +18,8 @@ pub fn in_override(group: &Group, control_plane: &Group, found: &mut Findings) {
 
 /// Describes the risk of the step from the etcd of one control plane to that of the next.
 pub fn risk(old: &Group, new: &Group) -> Option<String> {
-    let before = minor(old)?;
-    let after = minor(new)?;
+    let before = old.etcd_minor()?;
+    let after = new.etcd_minor()?;
     let from = format!("{}.{}", before.0, before.1);
     let to = format!("{}.{}", after.0, after.1);
     let message = if after < before {
@@ -50,11 +47,4 @@ pub fn risk(old: &Group, new: &Group) -> Option<String> {
 
 fn tagged(group: &Group) -> Option<Version> {
     group.etcd()?.parse().ok()
-}
-
-fn minor(group: &Group) -> Option<Minor> {
-    match tagged(group) {
-        Some(release) => Some(release.minor()),
-        None => installed_with(&group.version.parse().ok()?),
-    }
 }

@@ -3,12 +3,12 @@
 //! Only a value that can never work is refused. The schemas of the class and its admission policy
 //! have the rules that need no code.
 
+mod add_ons;
 mod etcd;
 mod node;
 
 use std::{collections::BTreeSet, path::Path};
 
-use cluster_api::FieldError;
 use kube::ResourceExt;
 use kubeadm::api::validation::dns_version;
 
@@ -17,8 +17,8 @@ use super::{
     pool_reference,
 };
 use crate::{
-    DCSIpHostnamePool, NETWORK_PLUGIN,
-    class::{Definition, Group, in_terms_of_variables},
+    DCSIpHostnamePool, NETWORK_PLUGIN, Paths,
+    class::{Definition, Group},
     machine::PoolReference,
 };
 
@@ -29,6 +29,7 @@ pub fn variables(old: Option<&Definition>, new: &Definition) -> ValidationResult
     let mut warnings = added(found.warnings, &known.warnings);
     warnings.extend(old.and_then(|old| lowered_dns(old, new)));
     warnings.extend(old.and_then(|old| etcd::risk(old.control_plane(), new.control_plane())));
+    warnings.extend(add_ons::second_default_class(old, new));
     Errors(added(found.errors.0, &known.errors.0)).into_result(warnings)
 }
 
@@ -78,12 +79,9 @@ fn alone(definition: &Definition) -> Findings {
     let mut found = Findings::default();
     cluster::name(&definition.cluster.name_any(), &mut found.errors);
     let infrastructure = definition.infrastructure();
-    cluster::addresses_for_services(&infrastructure, &mut found.errors);
-    cluster::volumes(&infrastructure, &mut found.errors);
-    for FieldError { field, message } in &mut found.errors.0 {
-        *field = in_terms_of_variables(field);
-        *message = in_terms_of_variables(message);
-    }
+    cluster::addresses_for_services(&infrastructure, &Paths::VARIABLES, &mut found.errors);
+    cluster::volumes(&infrastructure, &Paths::VARIABLES, &mut found.errors);
+    found.warnings.extend(add_ons::without_node(definition));
     whole_cluster(definition, &mut found);
     for group in &definition.groups {
         placement(group, &mut found);
@@ -207,6 +205,37 @@ mod tests {
 
     fn definition(of_cluster: &Value, of_workers: &Value) -> Definition {
         of_version("v1.36.8", of_cluster, of_workers)
+    }
+
+    fn with_storage(of_cluster: &Value, of_workers: &Value) -> Definition {
+        let mut definition = definition(of_cluster, of_workers);
+        let storage = &crate::add_ons::STORAGE;
+        let labels = definition.cluster.labels_mut();
+        labels.insert(storage.label(), storage.value.to_owned());
+        definition
+    }
+
+    #[rstest]
+    #[case("NoSchedule", true)]
+    #[case("NoExecute", true)]
+    #[case("PreferNoSchedule", false)]
+    fn warns_of_an_add_on_without_a_node(#[case] effect: &str, #[case] is_warned: bool) {
+        let taints = json!({"taints": [{"key": "a", "effect": effect}]});
+        let warnings = variables(None, &with_storage(&json!({}), &taints)).unwrap();
+        assert_eq!(warnings.concat().contains("no node can take"), is_warned);
+    }
+
+    #[test]
+    fn warns_of_two_default_storage_classes_when_the_add_on_comes_last() {
+        let none = json!({});
+        let volumes = json!({"volumes": {"datastores": ["d"], "totalGB": 1}});
+        let both = with_storage(&volumes, &none);
+        let is_warned = |old| {
+            let warnings = variables(Some(&old), &both).unwrap();
+            warnings.concat().contains("both be the default")
+        };
+        assert!(is_warned(definition(&volumes, &none)));
+        assert!(!is_warned(with_storage(&none, &none)));
     }
 
     fn of_version(version: &str, of_cluster: &Value, of_workers: &Value) -> Definition {

@@ -166,7 +166,8 @@ impl<'a> ClusterFile<'a> {
             watched = self.apply(0) => watched?,
             failed = collect() => failed?,
         };
-        ensure!(watched.contains("everything is as desired"), "{watched}");
+        ensure!(watched.contains("as desired"), "{watched}");
+        has_applied_add_ons(&watched)?;
         let completed = self.state().await?.completes(&plan, &before);
         completed.with_context(|| format!("the plan is {plan}\n{watched}"))?;
         // No machine is replaced twice.
@@ -236,5 +237,11 @@ pub async fn delete_all(
     for shape in shapes {
         steps::delete(environment, shape, progress).await?;
     }
+    Ok(())
+}
+
+/// Fails if the plugin reports an add-on that is missing, or has another version than the file.
+pub fn has_applied_add_ons(watched: &str) -> Result<()> {
+    ensure!(!watched.contains("and set it again"), "{watched}");
     Ok(())
 }

@@ -4,7 +4,8 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use environment::{
-    Environment, cluster::Shape, example, manifests, process, steps, versions, wait,
+    Environment, cluster::Shape, example, kubectl::Kubectl, manifests, process, steps, versions,
+    wait,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -36,6 +37,7 @@ struct Case {
     shows: Vec<String>,
     server_side_first: bool,
     warned: Option<String>,
+    surprise: Option<String>,
     refused: Option<String>,
     blocked: Option<String>,
     why: Option<String>,
@@ -76,6 +78,8 @@ pub async fn run(
     let later = files.iter().zip(&mut applied).zip(files.len()..);
     all(later.map(|((file, objects), document)| follow(file, objects, document))).await?;
     fixed_variables(&files[0], &applied[0]).await?;
+    switches_add_on(&files[2], &applied[2]).await?;
+    finds_outdated_copies(&files[1]).await?;
     names_conflict(&files[0]).await?;
     give_up_upgrade(&files[1], &applied[1]).await?;
     file::delete_all(environment, shapes, progress).await?;
@@ -162,6 +166,51 @@ async fn fixed_variables(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()
     file.expect("delete cluster copy", 0).await.map(drop)
 }
 
+/// Selects a later version of an add-on and the earlier one again. Then removes the add-on as the
+/// manual says, and selects it once more.
+async fn switches_add_on(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()> {
+    const LABEL: &str = "infrastructure.cluster.x-k8s.io/network-policies";
+    const DAEMON_SET: &str = "daemonset/kube-network-policies --namespace kube-system";
+    let workload = Kubectl::new(file.environment, file.shape).await?;
+    let earlier = Some("v0.8.0");
+    for version in [earlier, Some("v1.1.1"), earlier, None, earlier] {
+        let labels = json!({LABEL: version.map(|_| "true"), format!("{LABEL}-version"): version});
+        let edit = Edit::deserialize(json!({"cluster": {"metadata": {"labels": labels}}}))?;
+        file.write(&edit.apply(applied, file.shape)?)?;
+        file.change().await?;
+        let Some(version) = version else {
+            workload.line(&format!("delete {DAEMON_SET}")).await?;
+            continue;
+        };
+        let running = workload
+            .line(&format!("get {DAEMON_SET} --output wide"))
+            .await?;
+        ensure!(running.contains(version), "{running}");
+    }
+    workload.line(&format!("delete {DAEMON_SET}")).await?;
+    let describe = format!("basalt describe cluster {}", file.shape.name);
+    let described = file.expect(&describe, 0).await?;
+    ensure!(
+        described.contains("NetworkPolicies NOT CONFIRMED")
+            && described.contains("DaemonSet/kube-network-policies does not exist"),
+        "{described}"
+    );
+    Ok(())
+}
+
+/// Changes a Secret that the nodes of a cluster have got as a file.
+async fn finds_outdated_copies(file: &ClusterFile<'_>) -> Result<()> {
+    const FINDING: &str = "got an outdated copy of the key auth of Secret other-login";
+    let diagnose = async || anyhow::Ok(file.kubectl("basalt doctor --secrets").await?.output);
+    let before = diagnose().await?;
+    ensure!(before.contains("OK    secrets"), "{before}");
+    let patch = r#"patch secret other-login --patch {"stringData":{"auth":"YTpj"}}"#;
+    file.expect(patch, 0).await?;
+    let after = diagnose().await?;
+    ensure!(after.matches(FINDING).count() == 2, "{after}");
+    Ok(())
+}
+
 /// Another manager changes a field of a file that is applied on the server.
 async fn names_conflict(file: &ClusterFile<'_>) -> Result<()> {
     let apply = "apply --server-side --filename FILE";
@@ -244,7 +293,9 @@ impl Case {
                 file.apply(0).await?;
             }
         } else {
-            file.change_despite(self.unknown.as_deref()).await?;
+            let plan = file.change_despite(self.unknown.as_deref()).await?;
+            let is_warned = |text: &String| plan["warnings"].to_string().contains(text);
+            ensure!(self.surprise.iter().all(is_warned), "the plan is {plan}");
             let kinds = "dcsclusters,dcsmachinetemplates,kubeadmcontrolplanes,kubeadmconfigs";
             let selector = format!("cluster.x-k8s.io/cluster-name={}", file.shape.name);
             let get =

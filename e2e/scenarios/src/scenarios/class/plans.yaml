@@ -9,6 +9,7 @@
 # serverSideFirst     whether the file is applied once with --server-side before the change
 # unknown             text in an effect that the plan does not predict
 # warned              text of a warning in the plan and of kubectl. The change is not applied.
+# surprise            text of a warning that only the plan has. The change is applied.
 # refused             text with which the plan refuses the file; kubectl must refuse it too
 # blocked             the obstacle in the plan. The change is not applied, unless the case has:
 # why                 text with which `why --watch` ends. The change is then taken back.
@@ -97,6 +98,11 @@
 - variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.36.8}]}
   cluster: {spec: {topology: {version: v1.37.3}}}
   blocked: Version
+- variables:
+    versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3}]
+    controlPlaneArguments: {etcd: {experimental-compaction-batch-limit: "500"}}
+  cluster: {spec: {topology: {version: v1.37.3}}}
+  blocked: Version
 - {cluster: {spec: {paused: true}}, blocked: Operation}
 - {cluster: {metadata: {labels: {infrastructure.cluster.x-k8s.io/storage: local-path}}}, blocked: AddOn}
 - {variables: {placement: {portGroup: pg-nods}}, blocked: Site, why: pg-nods}
@@ -161,3 +167,21 @@
   overrides: {workers: {pool: {name: demo-data}}}
   warned: can hide the persistent disk
 - {variables: {disks: {systemGB: 10}}, blocked: Site}
+- workers: {workers: {healthCheck: {remediation: {triggerIf: {unhealthyLessThanOrEqualTo: 1}}}}}
+  surprise: no machine is replaced when its node fails
+- {workers: {workers: {healthCheck: null, metadata: {labels: {disktype: ssd}}}}, surprise: but not their Nodes}
+- workers:
+    workers:
+      replicas: null
+      metadata:
+        annotations:
+          cluster.x-k8s.io/cluster-api-autoscaler-node-group-min-size: "1"
+          cluster.x-k8s.io/cluster-api-autoscaler-node-group-max-size: "10"
+  surprise: the autoscaler may ask for 10
+- workers: {workers: {rollout: {after: "2099-01-01T00:00:00Z"}}}
+  overrides: {workers: {size: {cpus: 2}}}
+  surprise: replaces the machines at once
+- cluster:
+    metadata:
+      labels: {infrastructure.cluster.x-k8s.io/storage: local-path, infrastructure.cluster.x-k8s.io/storage-version: v0.0.37}
+  warned: can both be the default

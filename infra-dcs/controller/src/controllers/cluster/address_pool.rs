@@ -4,14 +4,13 @@
 //! webhook refused the `DCSCluster`, and would not follow the variable of a ClusterClass.
 
 use cluster_api::{labels, v1beta2::Cluster};
+use dcs_api::add_ons;
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::{Resource, ResourceExt, api::ObjectMeta};
 use serde_json::json;
 
 use crate::api::{DCSCluster, service_addresses};
 
-/// Label of a Cluster that selects the add-on.
-const ADD_ON: &str = "infrastructure.cluster.x-k8s.io/service-load-balancer";
 /// An address for documentation (RFC 5737). The add-on ignores an empty pool, and would keep the
 /// previous addresses.
 const UNUSED: &str = "192.0.2.0/32";
@@ -28,11 +27,7 @@ pub(super) fn secret(cluster: &Cluster, infra: &DCSCluster) -> Option<Secret> {
         .collect();
     let spec = if !ranges.is_empty() {
         json!({"addresses": ranges, "autoAssign": true})
-    } else if cluster
-        .labels()
-        .get(ADD_ON)
-        .is_some_and(|name| name == "metallb")
-    {
+    } else if add_ons::METALLB.is_on(cluster.labels()) {
         json!({"addresses": [UNUSED], "autoAssign": false})
     } else {
         return None;
@@ -45,7 +40,7 @@ pub(super) fn secret(cluster: &Cluster, infra: &DCSCluster) -> Option<Secret> {
     });
     Some(Secret {
         metadata: ObjectMeta {
-            name: Some(format!("{}-service-addresses", cluster.name_any())),
+            name: Some(add_ons::address_secret(&cluster.name_any())),
             namespace: cluster.namespace(),
             labels: Some([(labels::CLUSTER_NAME.to_owned(), cluster.name_any())].into()),
             owner_references: cluster.owner_ref(&()).map(|owner| vec![owner]),

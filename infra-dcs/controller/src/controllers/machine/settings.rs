@@ -32,6 +32,7 @@ fn contradictions(
         cluster,
         balancer,
         machine.labels().contains_key(labels::CONTROL_PLANE),
+        &dcs_api::Paths::FIELDS,
     )
 }
 

@@ -2,6 +2,7 @@
   required: true
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       type: object
       description: Address of the API server. It cannot be changed.
       required: [host]
@@ -32,6 +33,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: ControlPlane}}
       type: array
       description: Further DNS names and IP addresses in the certificate of the API server.
       maxItems: 100
@@ -45,12 +47,14 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       type: boolean
       description: With false, kube-proxy is not installed, and your network plugin must replace it. It cannot be changed.
 - name: versions
   required: true
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: array
       description: What belongs to each Kubernetes version. Each group of machines uses the item of its own version.
       minItems: 1
@@ -80,6 +84,7 @@
   required: true
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: object
       description: Where VMs and their disks are created, by the names at the site.
       required: [switch, portGroup]
@@ -115,6 +120,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: object
       description: CPUs and memory of each VM.
       default: {}
@@ -125,6 +131,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: object
       description: Sizes of the disks that are deleted with their VM. A directory with the size 0 is on the system disk.
       default: {}
@@ -137,6 +144,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: array
       description: Further disks with XFS that are deleted with their VM. Disks whose data must last belong in the pool.
       maxItems: 16
@@ -156,6 +164,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: object
       description: Pool of addresses. Without it, machines use the DCSIpHostnamePool CLUSTER-control-plane or CLUSTER-GROUP.
       required: [name]
@@ -179,6 +188,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       description: Secret with the login for the site.
       default: dcs-credentials
       # include class/name.yaml
@@ -186,18 +196,21 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       description: DCSClusterIdentity with the login for the site. It takes precedence over credentialsSecret.
       # include class/name.yaml
 - name: controlPlaneHA
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       type: boolean
       description: Whether DCS keeps the control plane VMs on different hosts. The compute cluster needs DRS.
 - name: controlPlaneMaxSurge
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       type: integer
       description: With 0, a rollout deletes each control plane machine first, so that its successor gets its persistent disks.
       minimum: 0
@@ -207,6 +220,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       type: array
       description: Compute clusters over which new control plane machines are distributed.
       maxItems: 100
@@ -220,6 +234,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       type: array
       description: Addresses, ranges or subnets for Services of type LoadBalancer.
       maxItems: 128
@@ -233,6 +248,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: Nothing}}
       type: object
       description: Lets PersistentVolumeClaims get disks of the site. Experimental.
       required: [totalGB]
@@ -253,6 +269,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: object
       description: How the image reads its boot data. The defaults fit Basalt's node image.
       default: {}
@@ -267,6 +284,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: array
       description: NTP servers. Without any, those of the image remain. With Ignition, the image needs an ntpd.service.
       maxItems: 100
@@ -275,6 +293,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: array
       description: Public keys of the user `boot`, who has sudo without a password. Without any, no user can log in.
       maxItems: 100
@@ -283,6 +302,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: object
       description: Registry that nodes ask first for every image, under the path that the image has in its own registry.
       required: [name]
@@ -305,6 +325,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: object
       description: HTTP proxy through which nodes pull images. Pods do not use it.
       required: [url]
@@ -319,6 +340,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: All}}
       type: object
       description: The VXLAN tunnel of the add-on flannel, for a network that drops its packets. A group cannot override it.
       properties:
@@ -339,6 +361,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: ControlPlane}}
       type: string
       description: Pod Security Standard that is enforced in namespaces without their own label.
       enum: [privileged, baseline, restricted]
@@ -347,6 +370,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: ControlPlane}}
       type: object
       description: OpenID Connect provider whose tokens the API servers accept. Its users and groups get the prefix `oidc:`.
       required: [issuer]
@@ -362,6 +386,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: Workers}}
       type: array
       description: Taints with which workers join.
       maxItems: 64
@@ -376,6 +401,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: array
       description: Further files on each machine. API servers can read those in /etc/kubernetes/policies.
       maxItems: 64
@@ -401,6 +427,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: array
       description: Shell commands that each new machine runs as root before kubeadm.
       maxItems: 100
@@ -409,6 +436,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       type: array
       description: Shell commands that each new machine runs as root after kubeadm.
       maxItems: 100
@@ -417,6 +445,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Group, replaces: All}}
       description: 'Further arguments of the kubelet, such as `max-pods: "200"`.'
       # include class/arguments.yaml
       - rule: "!('provider-id' in self) && !('node-ip' in self)"
@@ -425,6 +454,7 @@
   required: false
   schema:
     openAPIV3Schema:
+      x-metadata: {labels: {scope: Cluster, replaces: ControlPlane}}
       type: object
       description: Further arguments of the control plane. They take precedence over those of the class.
       properties:

@@ -13,7 +13,7 @@ first:
     serviceAddresses: [10.0.1.40]
     timeServers: [mark-1.invalid]
   workers:
-    workers: {metadata: {labels: {team: mark-2}}}
+    workers: {metadata: {labels: {node.cluster.x-k8s.io/team: mark-2}}}
     data: &data
       class: workers
       replicas: 1
@@ -91,7 +91,7 @@ ordinary:
         controlPlane:
           oneOf:
           - replicas: {oneOf: [1, 1, 3]}
-          - metadata: &labels {oneOf: [null, {labels: {team: MARK}}]}
+          - metadata: &labels {oneOf: [null, {labels: {node.cluster.x-k8s.io/team: MARK}}]}
           - rollout: {oneOf: [null, {after: NOW}]}
 - workers: {WORKERS: {class: workers, replicas: {oneOf: [0, 1, 2]}}}
 - workers: {WORKERS: {metadata: *labels}}
@@ -101,7 +101,18 @@ ordinary:
       - failureDomain: {oneOf: [null, compute-b]}
       - rollout: {oneOf: [null, *no-surge, {after: NOW}]}
       - deletion: {oneOf: [null, {order: Oldest, nodeDrainTimeoutSeconds: 30}]}
-      - healthCheck: {oneOf: [null, {enabled: false}]}
+      - healthCheck: {oneOf: [null, {enabled: false}, {remediation: {triggerIf: {unhealthyLessThanOrEqualTo: 1}}}]}
+      - minReadySeconds: {oneOf: [null, 1]}
+      - taints: {oneOf: [null, [{key: a, effect: PreferNoSchedule, propagation: Always}]]}
+      - metadata: {annotations: {topology.cluster.x-k8s.io/upgrade-concurrency: {oneOf: [null, "2"]}}}
+- cluster:
+    metadata:
+      labels:
+        oneOf:
+        - infrastructure.cluster.x-k8s.io/network-policies: "true"
+          infrastructure.cluster.x-k8s.io/network-policies-version: {oneOf: [v0.8.0, v1.1.1]}
+        - infrastructure.cluster.x-k8s.io/network-policies: null
+          infrastructure.cluster.x-k8s.io/network-policies-version: null
 - workers: {oneOf: [{WORKERS: null}, {web: {class: workers, replicas: 1}}, {db: null, data: *data}]}
 - workers: {data: null, db: {class: workers, replicas: {oneOf: [0, 1, 2]}, rollout: *no-surge}}
   overrides: {db: {pool: {name: demo-data}}}

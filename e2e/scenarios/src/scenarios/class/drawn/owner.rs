@@ -12,7 +12,7 @@ use super::draw::Edits;
 use crate::scenarios::class::{
     content,
     edit::Edit,
-    file::{ClusterFile, Ended, PLAN},
+    file::{ClusterFile, Ended, PLAN, has_applied_add_ons},
     state::{State, items, text},
 };
 
@@ -156,6 +156,7 @@ impl Owner {
             "it does not end in DONE:\n{}",
             watched.output
         );
+        has_applied_add_ons(&watched.output)?;
         self.objects = edited;
         after.completes(&plan, before)?;
         content::check(file, &after, &self.objects).await?;

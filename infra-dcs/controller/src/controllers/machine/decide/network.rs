@@ -191,6 +191,7 @@ pub(super) fn with_doubts(facts: &Facts<'_>, message: String) -> String {
         cluster,
         &infra.spec.control_plane_load_balancer,
         is_control_plane,
+        &dcs_api::Paths::FIELDS,
     );
     let doubts: Vec<_> = found
         .iter()

@@ -141,7 +141,7 @@ fn names_settings_that_may_keep_a_node_from_joining() {
         .find(|condition| condition.type_ == condition_types::BOOTED)
         .unwrap();
     let doubt = "\npossible cause: dns in DCSIpHostnamePool p: it is not set, but \
-                 controlPlaneLoadBalancer.host h";
+                 the DCSCluster's controlPlaneLoadBalancer.host h";
     assert!(booted.message.contains(doubt), "{booted:?}");
 }
 

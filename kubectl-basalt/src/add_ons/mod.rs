@@ -1,60 +1,11 @@
 //! Compares the labels of a Cluster with the `ClusterResourceSets` that install its add-ons.
 
-use std::collections::BTreeMap;
+pub mod running;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::{
-    ResourceExt,
-    core::{DynamicObject, Selector, SelectorExt},
-};
-use serde::Deserialize;
-use serde_json::Value;
+use dcs_api::add_ons::{ALL, METALLB, address_secret, selects};
+use kube::{ResourceExt, core::DynamicObject};
 
 use crate::object::{Objects, deleted, items};
-
-/// Prefix of all labels.
-pub const PREFIX: &str = "infrastructure.cluster.x-k8s.io/";
-
-/// An add-on, with the label that switches it on.
-struct AddOn {
-    name: &'static str,
-    label: &'static str,
-    value: &'static str,
-}
-
-const ADD_ONS: [AddOn; 5] = [
-    AddOn {
-        name: "flannel",
-        label: "network-plugin",
-        value: "flannel",
-    },
-    AddOn {
-        name: "storage",
-        label: "storage",
-        value: "local-path",
-    },
-    AddOn {
-        name: "metallb",
-        label: "service-load-balancer",
-        value: "metallb",
-    },
-    AddOn {
-        name: "network-policies",
-        label: "network-policies",
-        value: "true",
-    },
-    AddOn {
-        name: "metrics-server",
-        label: "metrics-server",
-        value: "true",
-    },
-];
-
-/// Returns whether the spec of a set selects these labels, or `None` if its selector is invalid.
-pub fn selects(spec: &Value, labels: &BTreeMap<String, String>) -> Option<bool> {
-    let selector = LabelSelector::deserialize(&spec["clusterSelector"]).ok()?;
-    Some(Selector::try_from(selector).ok()?.matches(labels))
-}
 
 /// Returns the sets that apply to a Cluster.
 pub fn selected<'a>(objects: &'a Objects, cluster: &DynamicObject) -> Vec<&'a DynamicObject> {
@@ -91,17 +42,15 @@ pub fn is_applied(objects: &Objects, cluster: &DynamicObject, set: &str) -> bool
 pub fn problems(objects: &Objects, cluster: &DynamicObject) -> Vec<String> {
     let selected = selected(objects, cluster);
     let mut found = Vec::new();
-    for AddOn { name, label, value } in ADD_ONS {
-        let label = format!("{PREFIX}{label}");
-        let version_label = format!("{label}-version");
-        if cluster
-            .labels()
-            .get(&label)
-            .is_none_or(|written| written != value)
-        {
+    for add_on in ALL {
+        let name = add_on.name;
+        let version_label = add_on.version_label();
+        if !add_on.is_on(cluster.labels()) {
             if cluster.labels().contains_key(&version_label) {
                 found.push(format!(
-                    "the label {version_label} has no effect without {label}: \"{value}\""
+                    "the label {version_label} has no effect without {}: \"{}\"",
+                    add_on.label(),
+                    add_on.value
                 ));
             }
             continue;
@@ -113,7 +62,7 @@ pub fn problems(objects: &Objects, cluster: &DynamicObject) -> Vec<String> {
         };
         let sets: Vec<_> = selected
             .iter()
-            .filter(|set| required(set, &label).is_some())
+            .filter(|set| add_on.is_installed_by(&set.data["spec"]))
             .map(|set| set.name_any())
             .collect();
         if sets.is_empty() {
@@ -136,7 +85,7 @@ pub fn problems(objects: &Objects, cluster: &DynamicObject) -> Vec<String> {
                 sets.join(" and ")
             ));
         }
-        if name == "metallb" {
+        if name == METALLB.name {
             found.extend(missing_addresses(&selected, cluster));
         }
     }
@@ -144,7 +93,7 @@ pub fn problems(objects: &Objects, cluster: &DynamicObject) -> Vec<String> {
 }
 
 fn missing_addresses(selected: &[&DynamicObject], cluster: &DynamicObject) -> Option<String> {
-    let secret = format!("{}-service-addresses", cluster.name_any());
+    let secret = address_secret(&cluster.name_any());
     let mut resources = selected
         .iter()
         .flat_map(|set| items(&set.data["spec"]["resources"]));

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 
-pub(super) fn is_ready(pod: &Pod) -> bool {
+pub(crate) fn is_ready(pod: &Pod) -> bool {
     let conditions = pod
         .status
         .iter()
