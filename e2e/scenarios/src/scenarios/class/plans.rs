@@ -78,7 +78,7 @@ pub async fn run(
     let later = files.iter().zip(&mut applied).zip(files.len()..);
     all(later.map(|((file, objects), document)| follow(file, objects, document))).await?;
     fixed_variables(&files[0], &applied[0]).await?;
-    switches_add_on(&files[2], &applied[2]).await?;
+    switches_add_on(&files[0], &applied[0]).await?;
     finds_outdated_copies(&files[1]).await?;
     names_conflict(&files[0]).await?;
     give_up_upgrade(&files[1], &applied[1]).await?;

@@ -33,9 +33,6 @@
       ca: &ca "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n"
   shows: ['https://127.0.0.1:5000/v2/cache\"', certs.d/127.0.0.1:5000/hosts.toml, '10.201.0.0/16\"']
 - {variables: {proxy: {url: "http://127.0.0.1:3128", except: [.example.com]}}, shows: ["10.96.0.0/12,.example.com"]}
-- {variables: {flannel: {checksumOffload: true}}}
-- variables: {flannel: {port: 4789, mtu: 1400, checksumOffload: false}}
-  shows: ['\"vxlan\", \"Port\": 4789, \"MTU\": 1400} }', TransmitChecksumOffload=false]
 - {variables: {podSecurity: privileged}, cluster: {metadata: {labels: {owner: a}}}}
 - {variables: {podSecurity: baseline}, shows: ["enforce: baseline"]}
 - {variables: {oidc: {issuer: "https://127.0.0.1:9", ca: *ca}}, shows: [oidc-ca-file, "https://127.0.0.1:9"]}
@@ -136,6 +133,9 @@
 - variables: {extraDisks: [{path: /var/log/pods, sizeGB: 9, datastore: ds-san-1, mountOptions: [noatime]}]}
   shows: ['"datastoreName":"ds-san-1","format":"xfs","mountOptions":["noatime"],"path":"/var/log/pods"']
 - {variables: {placement: {isoDatastore: ds-san-1}}, shows: ['"cdRomDatastoreName":"ds-san-1"']}
+- {variables: {flannel: {checksumOffload: true}}}
+- variables: {flannel: {port: 4789, mtu: 1400, checksumOffload: false}}
+  shows: ['\"vxlan\", \"Port\": 4789, \"MTU\": 1400} }', TransmitChecksumOffload=false]
 ---
 - {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.6}]}, shows: [v1.14.6]}
 - {variables: {versions: [{kubernetes: v1.37.3, vmTemplate: basalt-node-v1.37.3, coreDNS: v1.14.6, etcd: 3.7.1-0}]}, shows: [3.7.1-0]}
