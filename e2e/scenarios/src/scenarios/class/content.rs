@@ -106,11 +106,11 @@ pub async fn check(file: &ClusterFile<'_>, state: &State, objects: &[Value]) -> 
             .machines
             .values()
             .filter(|member| member.group == *name);
-        same(
-            &format!("machines of {name}"),
-            &json!(members.count()),
-            &group["replicas"],
-        )?;
+        // Without the field, an autoscaler chooses the number.
+        if let Some(replicas) = group.get("replicas") {
+            let count = json!(members.count());
+            same(&format!("machines of {name}"), &count, replicas)?;
+        }
         // A group without machines needs its Secrets when it grows.
         for written in items(&variables(topology, group)["files"]) {
             content_of(file, written).await?;
