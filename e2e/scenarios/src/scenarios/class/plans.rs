@@ -183,9 +183,9 @@ async fn switches_add_on(file: &ClusterFile<'_>, applied: &[Value]) -> Result<()
             continue;
         };
         let running = workload
-            .line(&format!("get {DAEMON_SET} --output wide"))
+            .line(&format!("get {DAEMON_SET} --output json"))
             .await?;
-        ensure!(running.contains(version), "{running}");
+        ensure!(running.contains(&format!(":{version}")), "{running}");
     }
     workload.line(&format!("delete {DAEMON_SET}")).await?;
     let describe = format!("basalt describe cluster {}", file.shape.name);
