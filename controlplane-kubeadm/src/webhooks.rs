@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use cluster_api::{
     labels::{CLUSTER_NAME, DELETE_FOR_MOVE},
+    readings,
     v1beta2::Cluster,
 };
 use kube::Client;
@@ -24,7 +25,7 @@ use tokio::time::timeout;
 use crate::{
     api::{
         conversion, defaulting,
-        names::{NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
+        names::{ETCD_WAS_FULL, NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
         v1beta2::{KubeadmControlPlane, KubeadmControlPlaneSpec, KubeadmControlPlaneTemplateSpec},
         validation::{self, FeatureGates},
     },
@@ -60,7 +61,13 @@ pub fn routes(
                     object,
                     request,
                     Managed {
-                        records: &[NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED],
+                        records: &[
+                            ETCD_WAS_FULL,
+                            NEXT_MACHINE,
+                            readings::ANNOTATION,
+                            REMEDIATION_IN_PROGRESS,
+                            SERVED,
+                        ],
                         fields: &[],
                     },
                 );
