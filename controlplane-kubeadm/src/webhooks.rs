@@ -4,7 +4,6 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use cluster_api::{
     labels::{CLUSTER_NAME, DELETE_FOR_MOVE},
-    readings,
     v1beta2::Cluster,
 };
 use kube::Client;
@@ -25,7 +24,7 @@ use tokio::time::timeout;
 use crate::{
     api::{
         conversion, defaulting,
-        names::{ETCD_WAS_FULL, NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
+        names::RECORDS,
         v1beta2::{KubeadmControlPlane, KubeadmControlPlaneSpec, KubeadmControlPlaneTemplateSpec},
         validation::{self, FeatureGates},
     },
@@ -61,13 +60,7 @@ pub fn routes(
                     object,
                     request,
                     Managed {
-                        records: &[
-                            ETCD_WAS_FULL,
-                            NEXT_MACHINE,
-                            readings::ANNOTATION,
-                            REMEDIATION_IN_PROGRESS,
-                            SERVED,
-                        ],
+                        records: RECORDS,
                         fields: &[],
                     },
                 );

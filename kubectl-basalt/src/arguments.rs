@@ -54,7 +54,7 @@ const KINDS: &[Kind] = &[
 /// Write, preview, explain and restore Cluster API clusters on DCS.
 ///
 /// Only `backup`, `restore` and `rotate` change a cluster. Only `new`, `namespace`, `plan`,
-/// `kubeconfig`, `orphans`, `site`, `report`, and `doctor` with `--sites` or `--network` read Secrets.
+/// `kubeconfig`, `orphans`, `site`, `report`, `describe`, `why` and `doctor` read Secrets.
 ///
 /// Start with `kubectl basalt why`: it lists the causes for all clusters of the namespace.
 #[derive(Parser)]

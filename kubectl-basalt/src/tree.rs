@@ -89,12 +89,8 @@ pub struct Pool {
 impl Tree {
     /// Summarizes a cluster.
     pub fn new(view: &ClusterView<'_>, explanation: &Explanation) -> Self {
-        let control_plane = view.groups.iter().find(|group| group.is_control_plane);
         Self {
-            version: control_plane
-                .and_then(|group| group.owner)
-                .map_or("", version)
-                .to_owned(),
+            version: view.control_plane().map_or("", version).to_owned(),
             infrastructure: view
                 .infrastructure
                 .map(|object| infrastructure(view.object, object)),

@@ -617,7 +617,7 @@ mod tests {
     #[case(
         json!({"type": "external", "host": "10.96.0.9"}),
         InRange(SERVICES),
-        "host 10.96.0.9 is in"
+        "the DCSCluster's controlPlaneLoadBalancer.host 10.96.0.9 is in"
     )]
     #[case(
         json!({"dns": "10.96.0.10"}),
@@ -632,7 +632,7 @@ mod tests {
     #[case(
         json!({"host": "10.0.1.1"}),
         Taken,
-        "gateway in P: it is also the virtual IP address, the DCSCluster's"
+        "gateway in P: it is also the virtual IP address, the DCSCluster's controlPlaneLoadBalancer.host"
     )]
     #[case(
         json!({"host": "10.0.1.255"}),

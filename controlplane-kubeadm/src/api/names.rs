@@ -41,6 +41,15 @@ pub const AWAITS_SUCCESSOR: &str = "controlplane.cluster.x-k8s.io/awaits-success
 /// Annotation on a control plane: its etcd was seen to be full, so its alarm may be ended. The alarm
 /// of an etcd with enough space was raised on purpose, as a rescue does to stop all writes.
 pub const ETCD_WAS_FULL: &str = "controlplane.cluster.x-k8s.io/etcd-was-full";
+/// The annotations that this provider writes to a control plane. They are no edits of a user, and a
+/// replacement of the object keeps them.
+pub const RECORDS: &[&str] = &[
+    ETCD_WAS_FULL,
+    NEXT_MACHINE,
+    cluster_api::readings::ANNOTATION,
+    REMEDIATION_IN_PROGRESS,
+    SERVED,
+];
 /// Annotation on a Cluster: version of the current step of an upgrade over several minor versions.
 pub const UPGRADE_STEP: &str = "topology.internal.cluster.x-k8s.io/upgrade-step";
 

@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use cluster_api::readings;
 use cluster_api::v1beta2::{Cluster, ContractReference, Machine};
 use kube::ResourceExt;
 use manager::{ObjectKey, rechecks::HOURLY};
@@ -17,10 +16,7 @@ use super::{
     desired_state::infrastructure_template_of,
     observe::{BY_CLUSTER, ManagementState},
 };
-use crate::api::{
-    names::{ETCD_WAS_FULL, NEXT_MACHINE, REMEDIATION_IN_PROGRESS, SERVED},
-    v1beta2::KubeadmControlPlane,
-};
+use crate::api::{names::RECORDS, v1beta2::KubeadmControlPlane};
 
 /// Interval of the reads while a control plane has a problem, whose cure may be a change of a
 /// Secret.
@@ -30,16 +26,7 @@ const WITH_PROBLEM: Duration = Duration::from_secs(60);
 fn digest_of_edits(control_plane: &KubeadmControlPlane) -> u64 {
     let mut hasher = DefaultHasher::new();
     control_plane.metadata.generation.hash(&mut hasher);
-    let is_record = |name: &str| {
-        [
-            ETCD_WAS_FULL,
-            NEXT_MACHINE,
-            readings::ANNOTATION,
-            REMEDIATION_IN_PROGRESS,
-            SERVED,
-        ]
-        .contains(&name)
-    };
+    let is_record = |name: &str| RECORDS.contains(&name);
     control_plane
         .annotations()
         .iter()

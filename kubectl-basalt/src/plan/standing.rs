@@ -14,8 +14,7 @@ use crate::{
 };
 
 pub(super) fn check(plan: &mut Plan, view: &ClusterView<'_>, rollouts: &[Rollout]) {
-    let control_plane = view.groups.iter().find(|group| group.is_control_plane);
-    let control_plane = control_plane.and_then(|group| group.owner);
+    let control_plane = view.control_plane();
     for rollout in rollouts.iter().filter(|rollout| rollout.needs_vms()) {
         let cluster = &rollout.change.cluster;
         if let Some(refusal) = refused_login(view, &rollout.login) {

@@ -172,7 +172,10 @@ async fn webhooks_refuse_a_second_holder_of_a_service_address() {
             "spec.serviceAddresses of DCSCluster default/other",
         ),
         ("10.96.0.20", "spec.clusterNetwork.services"),
-        ("127.0.0.1", "controlPlaneLoadBalancer.host; use other"),
+        (
+            "127.0.0.1",
+            "is also the DCSCluster's controlPlaneLoadBalancer.host",
+        ),
         ("10.0.0.80,10.0.0.80/30", "in an earlier item"),
         ("::/0", "at most 1024"),
         ("10.0.0.90-10.0.0.80", "must be an IP address"),
