@@ -3,7 +3,10 @@
 use anyhow::anyhow;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client, api::ListParams};
-use manager::client::{Requests, clients};
+use manager::{
+    client::{Requests, clients},
+    size_limit,
+};
 
 use crate::{
     objects::{Objects, items, text},
@@ -19,22 +22,9 @@ pub fn unavailable(error: kube::Error) -> Problem {
 
 /// Returns the provider IDs of all Nodes.
 pub async fn provider_ids(client: &Client) -> Result<Vec<String>> {
-    let api = Api::<Node>::all(client.clone());
-    let mut page = ListParams::default().limit(100);
-    let mut found = Vec::new();
-    loop {
-        let listed = api.list(&page).await.map_err(unavailable)?;
-        found.extend(
-            listed
-                .items
-                .into_iter()
-                .filter_map(|node| node.spec?.provider_id),
-        );
-        match listed.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => page = page.continue_token(&token),
-            None => return Ok(found),
-        }
-    }
+    let select = |node: Node| node.spec?.provider_id;
+    let listed = size_limit::list(&Api::all(client.clone()), ListParams::default(), select).await;
+    listed.map_err(unavailable)
 }
 
 /// Describes each Machine without a Node, and each Node without a Machine.

@@ -20,6 +20,7 @@ use tower::{BoxError, Layer, Service};
 use crate::{
     metrics::{Metrics, RequestLabels},
     rate_limit::{Limiter, RateLimit},
+    size_limit,
 };
 
 /// Timeout for a connection.
@@ -77,6 +78,7 @@ impl Requests {
         let stream = ResponseLayer {
             counted,
             limiter: None,
+            limits_size: false,
         };
         let limiter = self.limit.map(|limit| Arc::new(Limiter::new(limit)));
         Layers {
@@ -106,7 +108,7 @@ pub type WorkloadClientFactory = Arc<dyn Fn(Config) -> Result<Clients, ClientErr
 ///
 /// There may be a thousand workload clusters, so the clients are small: the two of a cluster share
 /// their TLS configuration, which caches a single session, and all are counted under the host
-/// `workload`.
+/// `workload`. Their responses have a [limit](size_limit).
 pub fn workload_client_factory(user_agent: &str, requests: Requests) -> WorkloadClientFactory {
     let user_agent = user_agent.to_owned();
     Arc::new(move |config| {
@@ -118,7 +120,9 @@ pub fn workload_client_factory(user_agent: &str, requests: Requests) -> Workload
             .pool_idle_timeout(IDLE_CONNECTION);
         let ClientConfigs { call, stream } = client_configs(config, &user_agent);
         let build = |config, layer| build_with(config, tls.clone(), &http, layer);
-        let layers = requests.layers("workload");
+        let mut layers = requests.layers("workload");
+        layers.call.limits_size = true;
+        layers.stream.limits_size = true;
         Ok(Clients {
             call: build(&call, &layers.call)?,
             stream: build(&stream, &layers.stream)?,
@@ -182,6 +186,7 @@ pub fn client_factory(
             host: host(&config).into(),
         }),
         limiter: None,
+        limits_size: false,
     };
     let config = with_timeouts(config, user_agent, Some(limit));
     Arc::new(move || build(&config, &layer))
@@ -244,6 +249,7 @@ struct ResponseLayer {
     /// `None` if responses are not counted.
     counted: Option<HostMetrics>,
     limiter: Option<Arc<Limiter>>,
+    limits_size: bool,
 }
 
 impl<S> Layer<S> for ResponseLayer {
@@ -280,6 +286,8 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let layer = self.layer.clone();
         let method = request.method().to_string();
+        let query = request.uri().query().unwrap_or_default();
+        let is_watch = query.split('&').any(|pair| pair == "watch=true");
         let response = self.inner.call(request);
         Box::pin(async move {
             // Nothing is sent before the response is awaited.
@@ -298,7 +306,11 @@ where
                 };
                 metrics.requests.get_or_create(&labels).inc();
             }
-            with_complete_status(response?).await
+            let mut response = response?;
+            if layer.limits_size {
+                response = response.map(|body| size_limit::limited(body, is_watch));
+            }
+            with_complete_status(response).await
         })
     }
 }

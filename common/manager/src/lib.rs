@@ -82,6 +82,7 @@ pub mod rechecks;
 mod run;
 pub mod secrets;
 mod shutdown;
+pub mod size_limit;
 mod status_delay;
 #[cfg(feature = "testing")]
 pub mod testing;

@@ -13,7 +13,8 @@ use k8s_openapi::api::{certificates::v1::CertificateSigningRequest, core::v1::Se
 use kube::{Api, ResourceExt, api::ListParams};
 use kubeadm::{api::v1beta2::KubeadmConfig, kubeconfig, pki::Purpose};
 use manager::{
-    ObjectKey, ReconcileError, metrics::Metrics, secrets::text, workload::WorkloadClient,
+    ObjectKey, ReconcileError, metrics::Metrics, secrets::text, size_limit,
+    workload::WorkloadClient,
 };
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -330,15 +331,26 @@ impl ControlPlaneReconciler {
         let of_kubelets = ListParams::default()
             .fields("spec.signerName=kubernetes.io/kube-apiserver-client-kubelet");
         let requests = Api::all(client.client().clone());
-        let listing = timeout_at(deadline, requests.list(&of_kubelets));
+        let mut renewals: BTreeMap<_, _> = servers
+            .iter()
+            .map(|server| (server.node.as_str(), Renewal::default()))
+            .collect();
+        let count = |request: CertificateSigningRequest| {
+            let user = request.spec.username.as_deref()?;
+            let renewal = renewals.get_mut(user.strip_prefix("system:node:")?)?;
+            renewal.add(&request, now);
+            None::<()>
+        };
+        let listing = timeout_at(deadline, size_limit::list(&requests, of_kubelets, count));
         let (mut found, listed) =
             future::join(read_serving(&servers, ask, authority, deadline), listing).await;
-        if let Ok(Ok(listed)) = listed {
-            found.extend(
-                servers
-                    .iter()
-                    .filter_map(|server| not_renewed(&server.node, &listed.items, now)),
-            );
+        if let Ok(Ok(_)) = listed {
+            let stuck = renewals.iter().filter(|(_, renewal)| renewal.is_stuck());
+            found.extend(stuck.map(|(node, _)| Certificate {
+                kind: CertificateKind::KubeletClient,
+                holder: format!("Node {node}"),
+                validity: None,
+            }));
         } else {
             found.push(unreadable_nodes());
         }
@@ -449,32 +461,25 @@ fn of_machine(machine: &str, config: &KubeadmConfig) -> Option<Certificate> {
     })
 }
 
-/// A kubelet asks again and again until one of its requests is signed.
-fn not_renewed(
-    node: &str,
-    requests: &[CertificateSigningRequest],
-    now: Timestamp,
-) -> Option<Certificate> {
-    let user = format!("system:node:{node}");
-    let own: Vec<_> = requests
-        .iter()
-        .filter(|request| request.spec.username.as_ref() == Some(&user))
-        .collect();
-    let is_signed = own.iter().any(|request| {
-        request
-            .status
-            .as_ref()
-            .is_some_and(|status| status.certificate.is_some())
-    });
-    let waits = own
-        .iter()
-        .filter_map(|request| request.creation_timestamp())
-        .any(|time| now.duration_since(time.0) > SIGNING);
-    (waits && !is_signed).then(|| Certificate {
-        kind: CertificateKind::KubeletClient,
-        holder: format!("Node {node}"),
-        validity: None,
-    })
+/// What the requests of one kubelet for a client certificate show.
+#[derive(Default)]
+struct Renewal {
+    is_overdue: bool,
+    is_signed: bool,
+}
+
+impl Renewal {
+    fn add(&mut self, request: &CertificateSigningRequest, now: Timestamp) {
+        let created = request.creation_timestamp();
+        self.is_overdue |= created.is_some_and(|time| now.duration_since(time.0) > SIGNING);
+        let status = request.status.as_ref();
+        self.is_signed |= status.is_some_and(|status| status.certificate.is_some());
+    }
+
+    /// A kubelet asks again and again until one of its requests is signed.
+    fn is_stuck(&self) -> bool {
+        self.is_overdue && !self.is_signed
+    }
 }
 
 #[cfg(test)]
@@ -518,15 +523,15 @@ mod tests {
             serde_json::json!({"certificate": "YQ=="}),
         ]
         .map(request);
-        let is_reported = |node, count, age| {
-            not_renewed(node, &requests[..count], Timestamp::UNIX_EPOCH + age).is_some()
+        let is_reported = |count, age| {
+            let mut renewal = Renewal::default();
+            for request in &requests[..count] {
+                renewal.add(request, Timestamp::UNIX_EPOCH + age);
+            }
+            renewal.is_stuck()
         };
-        assert!(is_reported("n", 1, DAY));
-        assert!(
-            !is_reported("n", 1, SIGNING)
-                && !is_reported("n", 2, DAY)
-                && !is_reported("other", 1, DAY)
-        );
+        assert!(is_reported(1, DAY));
+        assert!(!is_reported(1, SIGNING) && !is_reported(2, DAY) && !is_reported(0, DAY));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use kubeadm::{
     api::spec::{ClusterConfiguration, ImageMeta, InitConfiguration},
     config::{self, ClusterFacts, KubeadmApiVersion},
 };
+use manager::size_limit;
 use manager::workload::WorkloadClient;
 use serde_json::{Map, Value, json};
 
@@ -209,14 +210,12 @@ pub async fn ensure_rbac(client: &WorkloadClient, version: &Version) -> Result<(
         if bindings.get_opt(name).await?.is_some() {
             continue;
         }
-        if name == ADMINS
-            && bindings
-                .list(&ListParams::default())
-                .await?
-                .iter()
-                .any(binds_admins)
-        {
-            continue;
+        if name == ADMINS {
+            let select = |binding| binds_admins(&binding).then_some(());
+            let found = size_limit::list(&bindings, ListParams::default(), select).await?;
+            if !found.is_empty() {
+                continue;
+            }
         }
         let group = "rbac.authorization.k8s.io".to_owned();
         let binding = ClusterRoleBinding {

@@ -17,7 +17,7 @@ mod watcher;
 use std::{collections::BTreeMap, time::Duration};
 
 use k8s_openapi::api::core::v1::Node;
-use manager::{ErrorCategory, ReconcileError};
+use manager::{ErrorCategory, ReconcileError, size_limit};
 
 pub use add_ons::{AddOns, upgrade_add_ons};
 pub use admission::refusal_of_new_machine;
@@ -161,7 +161,8 @@ impl Error {
     /// Whether the API server could not be reached.
     pub fn is_unreachable(&self) -> bool {
         match self {
-            Self::Api(error) => !matches!(error, kube::Error::Api(_) | kube::Error::SerdeError(_)),
+            Self::Api(kube::Error::Api(_) | kube::Error::SerdeError(_)) => false,
+            Self::Api(error) => !size_limit::is_too_large(error),
             Self::Timeout => true,
             Self::Etcd(_) | Self::Tls(_) | Self::Content(_) => false,
         }

@@ -7,7 +7,7 @@ use kube::{
     api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions},
 };
 use kubeadm::leaving;
-use manager::workload::WorkloadClient;
+use manager::{size_limit, workload::WorkloadClient};
 use serde_json::json;
 
 use super::{Error, read::with_timeout};
@@ -21,33 +21,25 @@ pub async fn delete_nodes_without_machine(
     client: &WorkloadClient,
     machines: &[String],
 ) -> Result<Vec<String>, Error> {
-    let mut remaining = Vec::new();
     let api: Api<Node> = Api::all(client.client().clone());
-    for node in with_timeout(async { Ok(api.list(&ListParams::default()).await?) }).await? {
-        if node
-            .annotations()
-            .get(MACHINE)
-            .is_some_and(|machine| !machines.contains(machine))
-        {
-            let preconditions = Some(Preconditions {
-                uid: node.uid(),
-                resource_version: None,
-            });
-            match api
-                .delete(
-                    &node.name_any(),
-                    &DeleteParams {
-                        preconditions,
-                        ..DeleteParams::default()
-                    },
-                )
-                .await
-            {
-                Err(kube::Error::Api(status)) if status.code == 404 => {}
-                deleted => _ = deleted?,
-            }
-        } else {
-            remaining.extend(node.spec.and_then(|spec| spec.provider_id));
+    let mut remaining = Vec::new();
+    let without_machine = |node: Node| {
+        let machine = node.annotations().get(MACHINE);
+        if machine.is_some_and(|machine| !machines.contains(machine)) {
+            return Some((node.name_any(), node.metadata.uid));
+        }
+        remaining.extend(node.spec.and_then(|spec| spec.provider_id));
+        None
+    };
+    let listing = size_limit::list(&api, ListParams::default(), without_machine);
+    for (name, uid) in with_timeout(async { Ok(listing.await?) }).await? {
+        let options = DeleteParams::default().preconditions(Preconditions {
+            uid,
+            resource_version: None,
+        });
+        match api.delete(&name, &options).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            deleted => _ = deleted?,
         }
     }
     Ok(remaining)

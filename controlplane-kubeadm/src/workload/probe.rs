@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use crypto::pki::KeyPair;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::{Api, ResourceExt, api::ListParams};
-use manager::{ObjectKey, workload::WorkloadClient};
+use kube::{Api, ResourceExt, api::ListParams, core::PartialObjectMeta};
+use manager::{ObjectKey, size_limit, workload::WorkloadClient};
 use rustls::AlertDescription;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -67,32 +67,19 @@ impl Server {
 
     /// Returns the kubelets of all Nodes.
     pub async fn kubelets(client: &WorkloadClient) -> Result<Vec<Self>, Error> {
-        let nodes = Api::<Node>::all(client.client().clone())
-            .list_metadata(&ListParams::default())
-            .await?;
-        let mut pods: BTreeMap<_, _> = nodes.iter().map(|node| (node.name_any(), None)).collect();
-        let mut page = ListParams::default()
-            .fields("spec.hostNetwork=true,status.phase=Running")
-            .limit(100);
-        loop {
-            let listed = Api::<Pod>::all(client.client().clone()).list(&page).await?;
-            for pod in listed
-                .iter()
-                .filter(|pod| pod.metadata.deletion_timestamp.is_none())
-            {
-                if let Some(found) = pod
-                    .spec
-                    .as_ref()
-                    .and_then(|spec| pods.get_mut(spec.node_name.as_ref()?))
-                {
-                    *found = Some(ObjectKey::of(pod));
-                }
+        let nodes = Api::<PartialObjectMeta<Node>>::all(client.client().clone());
+        let without_pod = |node: PartialObjectMeta<Node>| Some((node.name_any(), None));
+        let nodes = size_limit::list(&nodes, ListParams::default(), without_pod).await?;
+        let mut pods = BTreeMap::from_iter(nodes);
+        let running = ListParams::default().fields("spec.hostNetwork=true,status.phase=Running");
+        let assign = |pod: Pod| {
+            let found = pods.get_mut(pod.spec.as_ref()?.node_name.as_ref()?)?;
+            if pod.metadata.deletion_timestamp.is_none() {
+                *found = Some(ObjectKey::of(&pod));
             }
-            let Some(token) = listed.metadata.continue_.filter(|token| !token.is_empty()) else {
-                break;
-            };
-            page = page.continue_token(&token);
-        }
+            None::<()>
+        };
+        size_limit::list(&Api::all(client.client().clone()), running, assign).await?;
         Ok(pods
             .into_iter()
             .map(|(node, pod)| Self {

@@ -30,6 +30,8 @@ use super::{CONTROL_PLANE_PODS, KUBE_SYSTEM, NODE_ROLE};
 const WATCH_TIMEOUT_SECONDS: u32 = 290;
 /// A watch that is still open this long after its timeout has lost its connection.
 const LOST_WATCH_MARGIN: Duration = Duration::from_secs(10);
+/// Number of Nodes or pods at which a watch fails. No control plane has so many.
+const MAX_OBJECTS: usize = 1000;
 
 /// Delays before watches are started again.
 #[derive(Clone, Copy)]
@@ -160,6 +162,9 @@ async fn watch_objects<K>(
                 Ok(None) => break,
                 Ok(Some(Ok(WatchEvent::Error(_)) | Err(_))) | Err(_) => return,
             };
+            if known.len() > MAX_OBJECTS {
+                return;
+            }
             if changed {
                 notify();
             }

@@ -18,8 +18,13 @@ use kube::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::{CacheableResource, decode::Decoded};
+use super::{
+    CacheableResource,
+    decode::Decoded,
+    filter::{Admission, Filter, admit},
+};
 use crate::{
+    ObjectKey,
     error::{retry_after, with_cause},
     random::Random,
 };
@@ -47,8 +52,8 @@ const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
 /// An event of a [`ListWatch`].
 pub(super) enum ListWatchEvent<K> {
-    /// A complete list with its resource version.
-    Listed(Vec<Decoded<K>>, String),
+    /// A complete list.
+    Listed(Listing<K>),
     /// An object was created or updated.
     Changed(Decoded<K>),
     /// An object was deleted.
@@ -88,9 +93,32 @@ struct OpenWatch<K> {
 }
 
 /// All objects of a kind at one resource version.
-struct Listing<K> {
-    objects: Vec<Decoded<K>>,
-    version: String,
+pub(super) struct Listing<K> {
+    pub(super) objects: Vec<Decoded<K>>,
+    pub(super) version: String,
+    /// An object for which the filter had no room.
+    pub(super) over_limit: Option<ObjectKey>,
+}
+
+impl<K: CacheableResource> Listing<K> {
+    fn new() -> Self {
+        Self {
+            objects: Vec::new(),
+            version: String::new(),
+            over_limit: None,
+        }
+    }
+
+    fn add(&mut self, mut object: Decoded<K>, filter: Option<&Filter<K>>) {
+        match admit(filter, &mut object, self.objects.len()) {
+            Admission::Keep => self.objects.push(object),
+            Admission::Ignore => {}
+            Admission::OverLimit => {
+                self.over_limit
+                    .get_or_insert_with(|| ObjectKey::of(&object));
+            }
+        }
+    }
 }
 
 /// Lists all objects, then watches from there. It lists again if the server reports an error in the
@@ -98,6 +126,8 @@ struct Listing<K> {
 pub(super) struct ListWatch<K> {
     api: Api<Decoded<K>>,
     labels: Option<String>,
+    /// Applied to each object of a list as it arrives.
+    filter: Option<Filter<K>>,
     /// Whether to request lists as a stream (`sendInitialEvents`). It is unset if the server
     /// refuses that.
     streams: bool,
@@ -110,10 +140,15 @@ pub(super) struct ListWatch<K> {
 }
 
 impl<K: CacheableResource> ListWatch<K> {
-    pub(super) fn new(api: Api<Decoded<K>>, labels: Option<String>) -> Self {
+    pub(super) fn new(
+        api: Api<Decoded<K>>,
+        labels: Option<String>,
+        filter: Option<Filter<K>>,
+    ) -> Self {
         Self {
             api,
             labels,
+            filter,
             streams: true,
             version: None,
             watch: None,
@@ -178,7 +213,7 @@ impl<K: CacheableResource> ListWatch<K> {
     }
 
     async fn list(&mut self) -> Result<ListWatchEvent<K>, WatchError> {
-        let Listing { objects, version } = if self.streams {
+        let listing = if self.streams {
             match self.streamed().await {
                 Err(error) if is_refusal(&error) => {
                     tracing::info!(
@@ -198,8 +233,8 @@ impl<K: CacheableResource> ListWatch<K> {
         } else {
             self.list_pages().await?
         };
-        self.version = Some(version.clone());
-        Ok(ListWatchEvent::Listed(objects, version))
+        self.version = Some(listing.version.clone());
+        Ok(ListWatchEvent::Listed(listing))
     }
 
     /// Requests the list as the start of a watch, which then continues.
@@ -207,11 +242,11 @@ impl<K: CacheableResource> ListWatch<K> {
         // An empty version requests the latest state. Otherwise the server may answer from its
         // cache, which may be older than this one.
         let mut events = self.open("", true).await?;
-        let mut objects = Vec::new();
+        let mut listing = Listing::new();
         loop {
             match within(RESPONSE_TIMEOUT, events.next()).await? {
                 Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
-                    objects.push(object);
+                    listing.add(object, self.filter.as_ref());
                 }
                 Some(Ok(WatchEvent::Bookmark(mark)))
                     if mark.metadata.annotations.contains_key(INITIAL_EVENTS_END) =>
@@ -220,8 +255,8 @@ impl<K: CacheableResource> ListWatch<K> {
                         since: Instant::now(),
                         events,
                     });
-                    let version = mark.metadata.resource_version;
-                    return Ok(Listing { objects, version });
+                    listing.version = mark.metadata.resource_version;
+                    return Ok(listing);
                 }
                 Some(Ok(WatchEvent::Bookmark(_) | WatchEvent::Deleted(_))) => {}
                 Some(Ok(WatchEvent::Error(status))) => return Err(WatchError::Reported(status)),
@@ -234,14 +269,16 @@ impl<K: CacheableResource> ListWatch<K> {
     async fn list_pages(&mut self) -> Result<Listing<K>, WatchError> {
         let mut parameters = ListParams::default().limit(PAGE_SIZE);
         parameters.label_selector.clone_from(&self.labels);
-        let mut objects = Vec::new();
+        let mut listing = Listing::new();
         loop {
             let page = within(RESPONSE_TIMEOUT, self.api.list(&parameters)).await??;
-            objects.extend(page.items);
+            for object in page.items {
+                listing.add(object, self.filter.as_ref());
+            }
             let next = page.metadata.continue_.filter(|token| !token.is_empty());
             if next.is_none() {
-                let version = page.metadata.resource_version.unwrap_or_default();
-                return Ok(Listing { objects, version });
+                listing.version = page.metadata.resource_version.unwrap_or_default();
+                return Ok(listing);
             }
             parameters.continue_token = next;
         }

@@ -14,6 +14,7 @@
 //! `list_watch.rs` explains why kube's watcher is not used either.
 
 mod decode;
+mod filter;
 mod list_watch;
 mod store;
 
@@ -37,6 +38,8 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use decode::Decoded;
+pub use filter::Admission;
+use filter::{Filter, admit};
 use list_watch::{ListWatch, ListWatchEvent, WatchError};
 pub use store::Change;
 use store::Store;
@@ -120,6 +123,9 @@ struct Shared<K> {
     is_optional: bool,
     /// Removes fields that the process does not read.
     trim: OnceLock<fn(&mut K)>,
+    filter: OnceLock<Filter<K>>,
+    /// An object for which the filter had no room, in the last list or since.
+    over_limit: RwLock<Option<ObjectKey>>,
     /// Requests a new list.
     relist: Notify,
     /// Number of the last list that was started.
@@ -144,6 +150,8 @@ impl<K: CacheableResource> Informer<K> {
             ready: watch::Sender::new(false),
             is_optional,
             trim: OnceLock::new(),
+            filter: OnceLock::new(),
+            over_limit: RwLock::default(),
             relist: Notify::new(),
             started_list: AtomicU64::new(0),
             cached_list: AtomicU64::new(0),
@@ -179,6 +187,22 @@ impl<K: CacheableResource> Informer<K> {
     pub fn trimmed(self, trim: fn(&mut K)) -> Self {
         self.shared.trim.get_or_init(|| trim);
         self
+    }
+
+    /// Bounds the cache: it holds only the objects that `filter` keeps. That may remove fields. It
+    /// gets the number of cached objects, or 0 for an object that is cached already.
+    #[must_use]
+    pub fn filtered(
+        self,
+        filter: impl Fn(&mut K, usize) -> Admission + Send + Sync + 'static,
+    ) -> Self {
+        self.shared.filter.get_or_init(|| Arc::new(filter));
+        self
+    }
+
+    /// Returns an object for which the filter had no room. Only a new list ends that state.
+    pub fn over_limit(&self) -> Option<ObjectKey> {
+        self.shared.over_limit.read().clone()
     }
 
     /// Calls `subscriber` after each change, in order. It blocks the informer, so it must return
@@ -230,8 +254,8 @@ impl<K: CacheableResource> Informer<K> {
         random: Arc<dyn Random>,
         stop: CancellationToken,
     ) {
-        let mut list_watch =
-            ListWatch::<K>::new(K::Scope::api(client, namespace.as_deref()), labels);
+        let api = K::Scope::api(client, namespace.as_deref());
+        let mut list_watch = ListWatch::<K>::new(api, labels, self.shared.filter.get().cloned());
         let run = async {
             loop {
                 let is_listing = list_watch.is_listing();
@@ -287,10 +311,11 @@ impl<K: CacheableResource> Informer<K> {
 
     fn handle(&self, event: ListWatchEvent<K>) {
         match event {
-            ListWatchEvent::Listed(objects, version) => {
+            ListWatchEvent::Listed(listing) => {
                 self.shared.invalid.write().clear();
-                let mut listed = HashMap::with_capacity(objects.len());
-                for object in objects {
+                *self.shared.over_limit.write() = listing.over_limit;
+                let mut listed = HashMap::with_capacity(listing.objects.len());
+                for object in listing.objects {
                     let key = ObjectKey::of(&object);
                     if let Some(object) = self.decoded(&key, object).or_else(|| self.get(&key)) {
                         listed.insert(key, object);
@@ -299,19 +324,15 @@ impl<K: CacheableResource> Informer<K> {
                 let initial = !self.has_synced();
                 let changes = self.shared.store.write().replace(
                     listed,
-                    version_number(Some(&version)),
+                    version_number(Some(&listing.version)),
                     initial,
                 );
                 self.shared.ready.send_replace(true);
                 self.notify(changes);
             }
             ListWatchEvent::Changed(object) => {
-                let key = ObjectKey::of(&object);
                 let version = version_number(object.resource_version().as_deref());
-                let change = match self.decoded(&key, object) {
-                    Some(object) => self.shared.store.write().apply(object, false),
-                    None => None,
-                };
+                let change = self.apply(object);
                 self.shared.store.write().advance(version);
                 self.notify(change);
             }
@@ -331,6 +352,37 @@ impl<K: CacheableResource> Informer<K> {
                 .store
                 .write()
                 .advance(version_number(Some(&version))),
+        }
+    }
+
+    /// Stores an object that was created or updated, unless the filter refuses it.
+    fn apply(&self, mut object: Decoded<K>) -> Option<Change<K>> {
+        let key = ObjectKey::of(&object);
+        let cached = match self.get(&key) {
+            Some(_) => 0,
+            None => self.shared.store.read().len(),
+        };
+        match admit(self.shared.filter.get(), &mut object, cached) {
+            Admission::Keep => {
+                let object = self.decoded(&key, object)?;
+                self.shared.store.write().apply(object, false)
+            }
+            Admission::Ignore => self.shared.store.write().remove(&key),
+            Admission::OverLimit => {
+                let removed = self.shared.store.write().remove(&key);
+                let mut over_limit = self.shared.over_limit.write();
+                if over_limit.is_some() {
+                    return removed;
+                }
+                *over_limit = Some(key.clone());
+                // Subscribers learn that the cache is no longer complete.
+                removed.or(Some(Change {
+                    key,
+                    old: None,
+                    new: None,
+                    initial: false,
+                }))
+            }
         }
     }
 

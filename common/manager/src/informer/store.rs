@@ -10,7 +10,8 @@ use kube::{Resource, ResourceExt};
 use super::deduplicate;
 use crate::ObjectKey;
 
-/// A change of an object, as subscribers receive it.
+/// A change of an object, as subscribers receive it. The first object for which a filter has no room
+/// has neither state.
 #[derive(Clone, Debug)]
 pub struct Change<K> {
     /// Key of the object.
@@ -58,6 +59,10 @@ impl<K: Resource<DynamicType = ()>> Store<K> {
 
     pub(super) fn get(&self, key: &ObjectKey) -> Option<Arc<K>> {
         self.objects.get(key).cloned()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.objects.len()
     }
 
     pub(super) fn by_index(&self, index: &'static str, value: &str) -> Vec<Arc<K>> {

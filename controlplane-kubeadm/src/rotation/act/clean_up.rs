@@ -8,6 +8,7 @@ use kube::{
     Api, Client, ResourceExt,
     api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams},
 };
+use manager::size_limit;
 use manager::{ReconcileError, fault, secrets::text};
 use operations::rotation::{Credential, Stage};
 use serde_json::{Value, json};
@@ -187,7 +188,7 @@ pub(super) fn key_id(public: &str) -> String {
 /// Nothing signs a token in a Secret again. Replacing it would end it at once, so users do that.
 async fn old_tokens(client: &Client, old: &KeyPair) -> Progress {
     let tokens = ListParams::default().fields("type=kubernetes.io/service-account-token");
-    let is_old = |secret: &&Secret| {
+    let is_old = |secret: &Secret| {
         let header =
             URL_SAFE_NO_PAD.decode(text(secret, "token").split('.').next().unwrap_or_default());
         let header: Value = serde_json::from_slice(&header.unwrap_or_default()).unwrap_or_default();
@@ -196,7 +197,6 @@ async fn old_tokens(client: &Client, old: &KeyPair) -> Progress {
                 .as_str()
                 .is_none_or(|id| id.is_empty() || id == key_id(&old.certificate))
     };
-    let secrets = Api::<Secret>::all(client.clone()).list(&tokens).await?;
     let name = |secret: &Secret| {
         format!(
             "{}/{}",
@@ -204,7 +204,8 @@ async fn old_tokens(client: &Client, old: &KeyPair) -> Progress {
             secret.name_any()
         )
     };
-    let names: Vec<_> = secrets.iter().filter(is_old).map(name).collect();
+    let select = |secret: Secret| is_old(&secret).then(|| name(&secret));
+    let names = size_limit::list(&Api::all(client.clone()), tokens, select).await?;
     if names.is_empty() {
         return Ok(StepResult::Done);
     }

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use k8s_openapi::{ByteString, api::core::v1::ConfigMap};
 use kube::{Api, Client, ResourceExt, api::ListParams};
 use kubeadm::kubeconfig;
+use manager::size_limit;
 use manager::{ReconcileError, fault, secrets::text};
 use operations::rotation::{Credential, Stage};
 
@@ -54,10 +55,7 @@ impl RotationReconciler {
         }
         if stage.replaces_workers(&state.record.credentials) {
             let pods = control_plane_pods(self.connect(observed).await?.client(), observed).await?;
-            *newest_pod = pods
-                .iter()
-                .filter_map(|pod| Some(pod.creation_timestamp()?.0))
-                .max();
+            *newest_pod = pods.iter().filter_map(|pod| pod.created_at).max();
         }
         Ok(StepResult::Done)
     }
@@ -103,16 +101,12 @@ impl RotationReconciler {
 /// Returns the namespaces whose pods would get other CAs.
 async fn namespaces_without(client: &Client, bundle: &str) -> Result<Vec<String>, ReconcileError> {
     let named = ListParams::default().fields("metadata.name=kube-root-ca.crt");
-    let maps = Api::<ConfigMap>::all(client.clone()).list(&named).await?;
-    let has_them = |map: &&ConfigMap| {
+    let has_them = |map: &ConfigMap| {
         map.data
             .iter()
             .filter_map(|data| data.get("ca.crt"))
             .any(|published| pki::split(published) == pki::split(bundle))
     };
-    Ok(maps
-        .iter()
-        .filter(|map| !has_them(map))
-        .filter_map(ResourceExt::namespace)
-        .collect())
+    let select = |map: ConfigMap| map.namespace().filter(|_| !has_them(&map));
+    Ok(size_limit::list(&Api::all(client.clone()), named, select).await?)
 }

@@ -1,12 +1,14 @@
 //! Has workers replaced, and evicts the pods of control plane Nodes, which started before a stage
 //! was published.
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     Api, Client, ResourceExt,
     api::{EvictParams, ListParams},
+    core::PartialObjectMeta,
 };
-use manager::{ReconcileError, fault};
+use manager::{ObjectKey, ReconcileError, fault, size_limit};
 
 use super::{
     super::{RotationReconciler, decide::listed, observe::Observed},
@@ -86,17 +88,16 @@ impl RotationReconciler {
     pub(super) async fn evict_pods(&self, observed: &Observed, record: &Record) -> Progress {
         let client = self.connect(observed).await?;
         let mut old = control_plane_pods(client.client(), observed).await?;
-        old.retain(|pod| pod.creation_timestamp().map(|time| time.0) <= record.newest_pod);
-        old.sort_by_key(|pod| pod.metadata.deletion_timestamp.is_none());
+        old.retain(|pod| pod.created_at <= record.newest_pod);
+        old.sort_by_key(|pod| !pod.is_deleting);
         let Some(pod) = old.first() else {
             return Ok(StepResult::Done);
         };
-        let namespace = pod.namespace().unwrap_or_default();
-        let name = pod.name_any();
-        if pod.metadata.deletion_timestamp.is_none() {
-            let api = Api::<Pod>::namespaced(client.client().clone(), &namespace);
+        let ObjectKey { namespace, name } = &pod.key;
+        if !pod.is_deleting {
+            let api = Api::<Pod>::namespaced(client.client().clone(), namespace);
             let options = EvictParams::default();
-            match fault::around("evict-pod", api.evict(&name, &options)).await {
+            match fault::around("evict-pod", api.evict(name, &options)).await {
                 Err(kube::Error::Api(status)) if status.code == 429 => {
                     return Ok(StepResult::Waiting(waiting(format!(
                         "A PodDisruptionBudget delays the eviction of pod {namespace}/{name}"
@@ -111,24 +112,34 @@ impl RotationReconciler {
     }
 }
 
+/// A pod on a control plane Node.
+pub(super) struct ResidentPod {
+    key: ObjectKey,
+    pub created_at: Option<Timestamp>,
+    is_deleting: bool,
+}
+
 /// Returns the pods of the control plane Nodes that have not ended, without static pods.
 pub(super) async fn control_plane_pods(
     client: &Client,
     observed: &Observed,
-) -> Result<Vec<kube::core::PartialObjectMeta<Pod>>, ReconcileError> {
+) -> Result<Vec<ResidentPod>, ReconcileError> {
+    let select = |pod: PartialObjectMeta<Pod>| {
+        let is_static = pod
+            .annotations()
+            .contains_key("kubernetes.io/config.mirror");
+        (!is_static).then(|| ResidentPod {
+            key: ObjectKey::of(&pod),
+            created_at: pod.creation_timestamp().map(|time| time.0),
+            is_deleting: pod.metadata.deletion_timestamp.is_some(),
+        })
+    };
+    let api = Api::all(client.clone());
     let mut pods = Vec::new();
     for server in observed.api_servers() {
         let node = server.node;
         let selector = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
-        pods.extend(
-            Api::<Pod>::all(client.clone())
-                .list_metadata(&ListParams::default().fields(&selector))
-                .await?,
-        );
+        pods.extend(size_limit::list(&api, ListParams::default().fields(&selector), select).await?);
     }
-    pods.retain(|pod| {
-        !pod.annotations()
-            .contains_key("kubernetes.io/config.mirror")
-    });
     Ok(pods)
 }
