@@ -681,7 +681,9 @@ DCSMachine:
     AssumedOff:
       waits: site
       cause: The VM is assumed to be off. Its address and volumes stay reserved, so its replacement needs another entry.
-      cure: Repair the host of the VM, or remove the VM in DCS. The provider then completes the deletion.
+      cure: >-
+        Repair the host of the VM. Or detach its persistent disks and volumes for pods in DCS, and only then remove the VM
+        there, because DCS deletes attached volumes with it. The provider then completes the deletion.
       destroys: other
     WaitingForStop: {waits: time, cause: The VM is shutting down.}
     ForcedStop: {waits: time, cause: 'The VM did not shut down, so it is being powered off.'}

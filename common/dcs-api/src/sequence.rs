@@ -2,6 +2,9 @@
 
 use crate::pool::PersistentDisk;
 
+/// A VM has this many slots for VIRTIO disks.
+pub const VIRTIO_SLOTS: u32 = 25;
+
 /// Returns the sequence number of a persistent disk: after the system disk, which has 1, and the
 /// machine's data disks.
 pub fn sequence(data_disks: u32, declared: &PersistentDisk) -> Result<u32, String> {
@@ -10,7 +13,7 @@ pub fn sequence(data_disks: u32, declared: &PersistentDisk) -> Result<u32, Strin
         .filter(|bus| !bus.is_empty())
         .unwrap_or("VIRTIO");
     let last = match bus {
-        "VIRTIO" => 25,
+        "VIRTIO" => VIRTIO_SLOTS,
         // Sites before release 8.10 have 60 slots, and refuse the others themselves.
         "SCSI" => 128,
         "IDE" => 3,

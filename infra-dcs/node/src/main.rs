@@ -20,7 +20,7 @@ mod registration {
 
 use std::{fs, path::PathBuf, sync::Arc};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use clap::Parser;
 use process::telemetry::{self, TelemetryArgs};
 use tokio::net::UnixListener;
@@ -71,12 +71,13 @@ async fn serve(args: Args) -> Result<()> {
         UnixListenerStream::new(listener).map(|accepted| accepted.map(authority::remove_from));
     let server = Server::builder()
         .add_service(RegistrationServer::from_arc(Arc::clone(&plugin)))
-        .add_service(NodeServer::from_arc(plugin))
+        .add_service(NodeServer::from_arc(Arc::clone(&plugin)))
         .serve_with_incoming(connections);
-    tokio::select! {
-        ended = server => ended?,
-        () = process::wait_for_termination() => {}
-    }
+    let ended = tokio::select! {
+        ended = server => ended.context("the server has failed"),
+        () = plugin.wait_for_refusal() => Err(anyhow!("the kubelet must restart the plugin")),
+        () = process::wait_for_termination() => Ok(()),
+    };
     telemetry.flush().await;
-    host::remove(&socket)
+    ended.and(host::remove(&socket))
 }

@@ -1,8 +1,9 @@
 //! Serves the kubelet. Calls for different volumes do not wait for each other.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, fs, path::PathBuf, sync::Arc};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -17,6 +18,8 @@ use crate::{
 
 /// A VM has 25 slots for VIRTIO disks. The others are left to the disks of the machine.
 const MAX_VOLUMES: i64 = 16;
+/// Has a lower number, if those leave fewer slots. The provider or the user writes it.
+const VOLUME_SLOTS: &str = "/etc/volume-slots";
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -26,6 +29,7 @@ pub struct Plugin {
     state: PathBuf,
     /// The volumes that are being changed.
     busy: Arc<Mutex<BTreeSet<String>>>,
+    refused: Notify,
 }
 
 impl Plugin {
@@ -35,7 +39,14 @@ impl Plugin {
             node,
             state,
             busy: Arc::default(),
+            refused: Notify::new(),
         }
+    }
+
+    /// Returns when the kubelet has failed to register the plugin. Before Kubernetes 1.36, it tries
+    /// again only with a new socket.
+    pub async fn wait_for_refusal(&self) {
+        self.refused.notified().await;
     }
 
     /// The work continues if the kubelet stops waiting, so its next call must not run beside it.
@@ -57,15 +68,28 @@ impl Plugin {
     }
 }
 
-/// After `Unavailable`, the kubelet assumes that a mount may exist, and later unmounts it.
 async fn in_thread<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> Reply<T> {
     let ended = tokio::task::spawn_blocking(work).await;
     let result = ended.unwrap_or_else(|error| Err(error.into()));
-    result
-        .map(Response::new)
-        .map_err(|error| Status::unavailable(format!("{error:#}")))
+    result.map(Response::new).map_err(|error| status_of(&error))
+}
+
+/// After `Unavailable`, the kubelet assumes that a mount may exist, and later unmounts it. After
+/// `FailedPrecondition`, the kubelet starts the pod with the old size.
+fn status_of(error: &anyhow::Error) -> Status {
+    if error.is::<volume::OldSize>() {
+        Status::failed_precondition(error.to_string())
+    } else {
+        Status::unavailable(format!("{error:#}"))
+    }
+}
+
+/// Returns the number of volumes to announce. For Kubernetes, 0 would mean that there is no limit.
+fn max_volumes(slots: Option<&str>) -> i64 {
+    let slots = slots.and_then(|text| text.trim().parse().ok());
+    slots.unwrap_or(MAX_VOLUMES).clamp(1, MAX_VOLUMES)
 }
 
 #[tonic::async_trait]
@@ -86,10 +110,8 @@ impl Registration for Plugin {
         if status.plugin_registered {
             tracing::info!("The kubelet has registered the plugin.");
         } else {
-            tracing::warn!(
-                error = status.error,
-                "The kubelet cannot register the plugin yet."
-            );
+            tracing::warn!(error = status.error, "The registration has failed.");
+            self.refused.notify_one();
         }
         Ok(Response::new(registration::Empty {}))
     }
@@ -100,7 +122,7 @@ impl Node for Plugin {
     async fn node_get_info(&self, _: Request<Empty>) -> Reply<NodeInfo> {
         Ok(Response::new(NodeInfo {
             node_id: self.node.clone(),
-            max_volumes_per_node: MAX_VOLUMES,
+            max_volumes_per_node: max_volumes(fs::read_to_string(VOLUME_SLOTS).ok().as_deref()),
         }))
     }
 
@@ -160,5 +182,47 @@ impl Node for Plugin {
 
     async fn node_get_volume_stats(&self, request: Request<VolumeAtPath>) -> Reply<Statistics> {
         in_thread(|| volume::usage(request.into_inner()).map(|usage| Statistics { usage })).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tonic::Code;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_failed_registration_ends_the_plugin() {
+        let plugin = Plugin::new(String::new(), String::new(), PathBuf::new());
+        for plugin_registered in [true, false] {
+            let status = RegistrationStatus {
+                plugin_registered,
+                error: String::new(),
+            };
+            let request = Request::new(status);
+            plugin.notify_registration_status(request).await.unwrap();
+            let ended = tokio::time::timeout(Duration::ZERO, plugin.wait_for_refusal()).await;
+            assert_eq!(ended.is_ok(), !plugin_registered);
+        }
+    }
+
+    #[test]
+    fn announces_the_slots_that_the_disks_of_the_machine_leave() {
+        let files = [None, Some("2\n"), Some("0"), Some("20"), Some("two")];
+        assert_eq!(files.map(max_volumes), [16, 2, 1, 16, 16]);
+    }
+
+    #[test]
+    fn a_size_that_the_node_does_not_see_lets_the_pod_start() {
+        let of_size = |size| volume::wait_for_size(2, Duration::ZERO, || Ok(size));
+        assert!(of_size(2).is_ok());
+        let status = status_of(&of_size(1).unwrap_err());
+        assert_eq!(status.code(), Code::FailedPrecondition);
+        assert_eq!(
+            status_of(&anyhow::anyhow!("mount")).code(),
+            Code::Unavailable
+        );
     }
 }

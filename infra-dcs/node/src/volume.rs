@@ -3,6 +3,8 @@
 use std::{
     fs::{self, File},
     path::Path,
+    thread,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Result, ensure};
@@ -16,6 +18,13 @@ use crate::{
 
 /// Attribute of a volume that the provider has created for a file system.
 const MAY_FORMAT: &str = "formatIfEmpty";
+/// Time in which a guest notices that a disk has grown. The kubelet waits two minutes for a call.
+const RESCAN: Duration = Duration::from_secs(30);
+
+/// The site has expanded a disk, but the guest will not see that while the disk stays attached.
+#[derive(Debug, thiserror::Error)]
+#[error("the node does not see the new size of the disk; move the pod to another node")]
+pub struct OldSize;
 
 /// Mounts the file system once for all pods of the node. `state` is the folder of the plugin.
 pub fn stage(request: StageRequest, state: &Path) -> Result<()> {
@@ -91,16 +100,28 @@ pub fn unpublish(request: VolumeAtPath) -> Result<()> {
 
 pub fn expand(request: ExpandRequest) -> Result<()> {
     let disk = Disk::of_volume(&request.volume_id)?;
-    ensure!(
-        disk.size()? >= request.capacity_range.unwrap_or_default().required_bytes,
-        "the node does not see the new size of the disk; if that lasts, move the pod to another node"
-    );
+    let required = request.capacity_range.unwrap_or_default().required_bytes;
+    wait_for_size(required, RESCAN, || disk.size())?;
     match request.volume_capability.unwrap_or_default().mount {
         Some(mount) => {
             FileSystem::parse(&mount.fs_type)?.expand(&disk, &request.staging_target_path)
         }
         None => Ok(()),
     }
+}
+
+/// The kubelet does not ask again after [`OldSize`], so a slow guest gets some time.
+pub fn wait_for_size(
+    required: u64,
+    patience: Duration,
+    size: impl Fn() -> Result<u64>,
+) -> Result<()> {
+    let started = Instant::now();
+    while size()? < required {
+        ensure!(started.elapsed() < patience, OldSize);
+        thread::sleep(Duration::from_millis(500));
+    }
+    Ok(())
 }
 
 pub fn usage(request: VolumeAtPath) -> Result<Vec<Usage>> {

@@ -17,7 +17,7 @@ use crate::{
     models::{
         Model,
         kubeconfig::Kubeconfig,
-        site::{Defect, NEIGHBOUR, Site},
+        site::{Defect, NEIGHBOUR, Site, Surprise},
         storage::{POD_NODE, Storage, node_of},
     },
     random::SeededRandom,
@@ -43,6 +43,22 @@ pub(super) const SCENARIO: Scenario = Scenario {
 const TIMEOUT: Duration = Duration::from_secs(3600);
 const LIMIT_GB: u64 = 30;
 const EVENTS: usize = 16;
+/// The methods of the adapter that volumes need.
+const METHODS: [&str; 8] = [
+    "AttachVolume",
+    "CreateVolume",
+    "DeleteVolume",
+    "DetachVolume",
+    "FindVolumes",
+    "GetMachine",
+    "GrowDisk",
+    "MarkVolume",
+];
+const SURPRISES: [Surprise; 3] = [
+    Surprise::UnknownError,
+    Surprise::FailedTask,
+    Surprise::NoEffect,
+];
 /// URN and serial number of a volume of another team.
 const FOREIGN: &str = "urn:volumes:foreign";
 
@@ -83,10 +99,12 @@ async fn run(mut world: World) -> Done {
         .wait_until("converges", TIMEOUT, || dcs::check_machines(&world.user))
         .await?;
     add_foreign_volume(&site);
-    let can_unplug = !random.one_in(3);
-    if !can_unplug {
-        site.add_defect(Defect::NoHotUnplug);
-    }
+    let surprise = random.choose(&SURPRISES).copied();
+    let unplug_defect = match random.below(6) {
+        0 => Some(Defect::NoHotUnplug),
+        1 | 2 => surprise.map(Defect::HotUnplug),
+        _ => None,
+    };
     let checked = Arc::clone(&site);
     let store = world.user.clone();
     world
@@ -97,9 +115,14 @@ async fn run(mut world: World) -> Done {
         storage,
         random,
         kept: BTreeSet::new(),
+        unplug_defect,
     };
+    story.repair_site();
     story.reach(effect).await?;
     for number in 0..EVENTS {
+        if number % 4 == 0 {
+            story.draw_surprise();
+        }
         story.draw(&format!("n-{number}")).await;
         sleep(
             story
@@ -110,7 +133,9 @@ async fn run(mut world: World) -> Done {
     }
     story.storage.claims.delete(CLAIM, "thief");
     set_limit(&world.user, 100 * LIMIT_GB);
-    if !can_unplug {
+    story.repair_site();
+    if unplug_defect.is_some() {
+        story.wait_for_detachments().await?;
         for worker in story.workers() {
             story.replace(&worker, &format!("{worker}-next"));
         }
@@ -162,9 +187,41 @@ struct Story<'a> {
     random: SeededRandom,
     /// Volumes that must remain without a claim.
     kept: BTreeSet<String>,
+    /// How running VMs keep their volumes, for the whole story.
+    unplug_defect: Option<Defect>,
 }
 
 impl Story<'_> {
+    fn repair_site(&self) {
+        self.storage.site.repair();
+        if let Some(defect) = self.unplug_defect {
+            self.storage.site.add_defect(defect);
+        }
+    }
+
+    /// Ends the last surprise, and lets the site fail at another method.
+    fn draw_surprise(&self) {
+        self.repair_site();
+        let method = self.random.choose(&METHODS);
+        if let Some((method, how)) = method.zip(self.random.choose(&SURPRISES)) {
+            self.storage
+                .site
+                .add_defect(Defect::Surprises(method, *how));
+        }
+    }
+
+    /// Core Cluster API stops no VM before its attachments have ended.
+    async fn wait_for_detachments(&self) -> Done {
+        let have_ended = || {
+            let attachments = self.storage.cluster.list(ATTACHMENT);
+            let left = attachments.iter().find(|found| is_deleting(found));
+            left.map_or(Ok(()), |left| Err(format!("{left} remains")))
+        };
+        self.world
+            .wait_until("attachments end", TIMEOUT, have_ended)
+            .await
+    }
+
     fn workers(&self) -> Vec<String> {
         let machines = self.world.user.list(MACHINE);
         let staying = machines.iter().filter(|machine| !is_deleting(machine));

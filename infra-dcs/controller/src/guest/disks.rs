@@ -15,7 +15,7 @@ use super::shell::{fill, quoted};
 use crate::api::{
     machine::DiskSpec,
     pool::PersistentDisk,
-    sequence::{bus_of, may_be_on, sequence},
+    sequence::{VIRTIO_SLOTS, bus_of, may_be_on, sequence},
 };
 
 const SCRIPT: &str = include_str!("disk-setup.sh");
@@ -30,6 +30,8 @@ const LABELLED: [&str; 5] = ["btrfs", "ext2", "ext3", "ext4", "xfs"];
 const SERIAL_LENGTH: usize = 20;
 /// Sequence number of the system disk.
 const SYSTEM: u32 = 1;
+/// Volumes of pods that the node plugin announces unless the node has a lower number.
+const USUAL_VOLUME_SLOTS: u32 = 16;
 
 /// Purpose of a disk, which determines what the guest may do with it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -168,6 +170,14 @@ pub fn as_attached(mut disks: Vec<Disk>, attached: &[v1::Disk]) -> Vec<Disk> {
         });
     }
     disks
+}
+
+/// Returns the number of slots behind these disks, if the node plugin would announce more. Volumes
+/// of pods get only those slots.
+pub(super) fn volume_slots(disks: &[Disk]) -> Option<u32> {
+    let on_bus = disks.iter().filter(|disk| may_be_on(&disk.bus, "VIRTIO"));
+    let last = on_bus.map(|disk| disk.sequence).max()?;
+    Some(VIRTIO_SLOTS.saturating_sub(last)).filter(|free| *free < USUAL_VOLUME_SLOTS)
 }
 
 /// Returns the script, or `None` if no disks are declared.

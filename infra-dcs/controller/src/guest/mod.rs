@@ -32,6 +32,8 @@ pub use disks::{
 };
 pub use own_pod::is_served_by_user;
 
+/// Path from which the node plugin reads how many volumes the node can take.
+const VOLUME_SLOTS_PATH: &str = "/etc/volume-slots";
 /// Path of the script that sets up the disks. Manifests may call it again in `preKubeadmCommands`.
 pub const DISK_SETUP_PATH: &str = "/etc/disk-setup.sh";
 /// Path of the script that waits for the address of the node.
@@ -292,6 +294,10 @@ fn additions(input: &Input<'_>, nics: &[network::Nic]) -> Vec<Addition> {
         disks::script(input.instance, input.disks)
             .map(|script| Addition::at(DISK_SETUP_PATH, script, 0o755)),
     );
+    files.extend(disks::volume_slots(input.disks).map(|slots| Addition {
+        yields: true,
+        ..Addition::at(VOLUME_SLOTS_PATH, format!("{slots}\n"), 0o644)
+    }));
     if let Some(kubelet) = input.kubelet {
         let certificate = Addition::at(
             KUBELET_CERTIFICATE_PATH,

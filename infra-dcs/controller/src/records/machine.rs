@@ -66,6 +66,9 @@ pub struct MachineRecord {
     /// Progress of the shutdown that precedes the deletion or the start of the VM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop: Option<Shutdown>,
+    /// URN of the last volume that the site was asked to detach from the stopped VM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detaching: Option<String>,
     /// Last restart of the VM that a `DCSRemediation` requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restart: Option<Restart>,
@@ -274,7 +277,9 @@ impl Work {
             Self::DetachMedia => "detaching the boot medium",
             Self::PowerOff => "stopping the VM",
             Self::Reset => "restarting the VM with its boot medium",
-            Self::DetachVolume => "detaching a volume",
+            Self::DetachVolume => {
+                "detaching a volume; until then the stopped VM is kept, because its deletion would delete the volume"
+            }
             Self::Delete => "deleting the VM",
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dcs_proto::{MachineError, error::Reason, v1};
 
-use super::{PORT_GROUP, Site};
+use super::{Operation, PORT_GROUP, Site, State};
 use crate::models::Backend;
 
 /// Name that no object of the site has.
@@ -41,6 +41,27 @@ pub enum Defect {
     KeepsNoVolumeMarks,
     /// Only stopped VMs release a disk.
     NoHotUnplug,
+    /// The same, but the site does not say so.
+    HotUnplug(Surprise),
+    /// All calls of a method for volumes end like this.
+    Surprises(&'static str, Surprise),
+}
+
+/// An answer that no document about the site describes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Surprise {
+    /// The call is refused with an unknown error number.
+    UnknownError,
+    /// Its task fails with one.
+    FailedTask,
+    /// Its task succeeds without effect.
+    NoEffect,
+}
+
+/// Returns what the adapter makes of an unknown error number.
+pub(super) fn unknown_error() -> MachineError {
+    let error = MachineError::new(Reason::Busy, "injected error");
+    error.unexpected().with_code("19999999")
 }
 
 impl Site {
@@ -54,6 +75,27 @@ impl Site {
 
     pub(super) fn has_any(&self, matches: impl Fn(Defect) -> bool) -> bool {
         self.defects.lock().iter().copied().any(matches)
+    }
+
+    /// Returns whether a task meets a surprise.
+    pub(super) fn surprises(&self, state: &State, operation: &Operation, how: Surprise) -> bool {
+        let method = match operation {
+            Operation::CreateVolume(_) => "CreateVolume",
+            Operation::AttachVolume { .. } => "AttachVolume",
+            Operation::DetachVolume { vm, .. } => {
+                let is_running = state
+                    .vm(vm)
+                    .is_ok_and(|vm| vm.state() == v1::PowerState::Running);
+                if is_running && self.has(Defect::HotUnplug(how)) {
+                    return true;
+                }
+                "DetachVolume"
+            }
+            Operation::GrowDisk { .. } => "GrowDisk",
+            Operation::DeleteVolume(_) => "DeleteVolume",
+            _ => return false,
+        };
+        self.has(Defect::Surprises(method, how))
     }
 
     /// Refuses all later calls of a method.

@@ -31,7 +31,7 @@ use tokio::{sync::mpsc, time::Instant};
 use tonic::Status;
 
 pub use calls::NEIGHBOUR;
-pub use defects::Defect;
+pub use defects::{Defect, Surprise};
 pub use transport::transport;
 
 use super::{Backend, Model, workload::WorkloadCluster};
@@ -434,10 +434,16 @@ impl Site {
     }
 
     fn end_task(&self, state: &mut State, id: &str) {
+        let meets = |how| {
+            let task = state.tasks.get(id);
+            task.is_some_and(|task| self.surprises(state, &task.operation, how))
+        };
+        let has_unknown_error = meets(Surprise::FailedTask);
+        let has_effect = !meets(Surprise::NoEffect);
         let Some(task) = state.tasks.get_mut(id) else {
             return;
         };
-        let succeeds = !task.fails;
+        let succeeds = !task.fails && !has_unknown_error;
         task.view.state = if succeeds {
             TaskState::Done
         } else {
@@ -445,11 +451,16 @@ impl Site {
         }
         .into();
         task.view.progress = if succeeds { 100 } else { 50 };
-        task.view.failure = task.fails.then(|| v1::Failure {
+        let (reason, code) = if has_unknown_error {
+            (Reason::Busy, "19999999")
+        } else {
+            (Reason::Capacity, "10300097")
+        };
+        task.view.failure = (!succeeds).then(|| v1::Failure {
             needs_person: false,
-            reason: Reason::Capacity.into(),
+            reason: reason.into(),
             message: "injected failure".to_owned(),
-            code: "10300097".to_owned(),
+            code: code.to_owned(),
         });
         let view = task.view.clone();
         let operation = task.operation.clone();
@@ -457,7 +468,7 @@ impl Site {
             format!("end {id}"),
             if succeeds { "done" } else { "failed" },
         );
-        self.apply(state, &operation, succeeds);
+        self.apply(state, &operation, succeeds && has_effect);
         state
             .watchers
             .retain(|watcher| watcher.try_send(Ok(view.clone())).is_ok());

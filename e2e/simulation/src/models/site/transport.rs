@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use tonic::{Status, body::Body};
 use tower::{Service as _, service_fn, util::BoxCloneSyncService};
 
-use super::{Defect, Site, calls::Changes, service::Service};
+use super::{Defect, Site, Surprise, calls::Changes, defects::unknown_error, service::Service};
 use crate::{
     faults::CallFault,
     network::{CallError, Network},
@@ -61,6 +61,11 @@ async fn handle(
                 }
             })?;
     let mut refusal = site.refusals.lock().get(method.as_str()).cloned();
+    let is_surprising =
+        |defect| matches!(defect, Defect::Surprises(of, Surprise::UnknownError) if of == method);
+    if site.has_any(is_surprising) {
+        refusal = Some(unknown_error());
+    }
     let mut fails =
         site.has_any(|defect| matches!(defect, Defect::TasksFail(failing) if failing == method));
     match fault {

@@ -9,7 +9,7 @@ use dcs_proto::{
 };
 use serde_json::Value;
 
-use super::{Answer, Defect, Operation, Site, State, finished};
+use super::{Answer, Defect, Operation, Site, State, Surprise, defects::unknown_error, finished};
 use crate::{
     journal::Violation,
     kinds::{ATTACHMENT, DCS_POOL},
@@ -142,6 +142,10 @@ impl Site {
             .map_err(busy)?;
         if vm.state() == PowerState::Running && self.has(Defect::NoHotUnplug) {
             return Err(MachineError::new(Reason::Unsupported, "stop the VM").with_code("10300569"));
+        }
+        if vm.state() == PowerState::Running && self.has(Defect::HotUnplug(Surprise::UnknownError))
+        {
+            return Err(unknown_error());
         }
         let name = &state.volume(&request.volume_urn)?.name;
         for attachment in self.workload.store().within("").list(ATTACHMENT) {

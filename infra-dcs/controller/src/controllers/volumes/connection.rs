@@ -1,25 +1,21 @@
 //! Watches the requests of one workload cluster.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+use std::{collections::BTreeMap, sync::Arc};
+
+use kube::{Client, ResourceExt};
+use manager::{
+    Informer,
+    informer::{CacheVersions, CacheableResource},
+    random::Random,
+    workload::WorkloadClient,
 };
-
-use futures::StreamExt;
-use http_body_util::{BodyStream, StreamBody};
-use kube::{Client, ResourceExt, client::Body};
-use manager::{Informer, informer::CacheableResource, random::Random, workload::WorkloadClient};
+use parking_lot::RwLock;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tower::{BoxError, service_fn};
 
-use super::objects::{Attachment, Claim, Class, DRIVER, Objects, PersistentVolume};
-
-/// MiB that one connection receives before it ends. That bounds its caches, whatever the
-/// administrator of the cluster stores.
-pub(super) const BUDGET_MIB: usize = 32;
+use super::{
+    limits::{self, Cached, Known},
+    objects::{Attachment, Claim, Class, Objects, PersistentVolume},
+};
 
 /// Enqueues the cluster.
 pub(super) type Notify = Arc<dyn Fn() + Send + Sync>;
@@ -30,111 +26,110 @@ pub(super) struct Connection {
     classes: Informer<Class>,
     volumes: Informer<PersistentVolume>,
     attachments: Informer<Attachment>,
-    stop: DropGuard,
+    known: Arc<RwLock<Known>>,
+    _stop: DropGuard,
 }
 
 /// What the watches of a connection share.
-#[derive(Clone)]
 struct Link {
+    client: Client,
     random: Arc<dyn Random>,
     notify: Notify,
-    received: Arc<AtomicUsize>,
+    known: Arc<RwLock<Known>>,
     stop: CancellationToken,
 }
 
 impl Link {
-    fn watch<K: CacheableResource>(&self, client: &Client) -> Informer<K> {
-        let informer = Informer::default();
+    fn watch<K: CacheableResource + Cached>(&self) -> Informer<K> {
+        let known = Arc::clone(&self.known);
+        let informer = Informer::default()
+            .filtered(move |object, cached| limits::admit(object, cached, &known.read()));
         let notify = Arc::clone(&self.notify);
         informer.subscribe(move |_| notify());
         let random = Arc::clone(&self.random);
-        tokio::spawn(
-            informer
-                .clone()
-                .run(client.clone(), None, None, random, self.stop.clone()),
-        );
+        let stop = self.stop.clone();
+        let client = self.client.clone();
+        tokio::spawn(informer.clone().run(client, None, None, random, stop));
         informer
-    }
-
-    fn count(&self, bytes: usize) -> Result<(), BoxError> {
-        if self.received.fetch_add(bytes, Ordering::Relaxed) + bytes > BUDGET_MIB << 20 {
-            self.stop.cancel();
-            (self.notify)();
-            return Err("the connection has reached its limit".into());
-        }
-        Ok(())
-    }
-
-    fn metered(&self, client: &Client) -> Client {
-        let link = self.clone();
-        let client = client.clone();
-        let service = service_fn(move |request| {
-            let link = link.clone();
-            let client = client.clone();
-            let meter = |body: Body| {
-                StreamBody::new(BodyStream::new(body).map(move |frame| {
-                    let frame = frame?;
-                    link.count(frame.data_ref().map_or(0, |data| data[..].len()))?;
-                    Ok::<_, BoxError>(frame)
-                }))
-            };
-            async move {
-                client
-                    .send(request)
-                    .await
-                    .map(|response| response.map(meter))
-            }
-        });
-        Client::new(service, "default")
     }
 }
 
 impl Connection {
     /// Starts the watches, which end when the connection is dropped.
-    pub fn open(workload: &WorkloadClient, random: Arc<dyn Random>, notify: Notify) -> Self {
+    pub fn open(
+        workload: &WorkloadClient,
+        known: Known,
+        random: Arc<dyn Random>,
+        notify: Notify,
+    ) -> Self {
         let link = Link {
+            client: workload.stream().clone(),
             random,
             notify,
-            received: Arc::default(),
+            known: Arc::new(RwLock::new(known)),
             stop: CancellationToken::new(),
         };
-        let stream = link.metered(workload.stream());
         Self {
-            client: link.metered(workload.client()),
-            claims: link.watch(&stream),
-            classes: link.watch(&stream),
-            volumes: link.watch(&stream),
-            attachments: link.watch(&stream),
-            stop: link.stop.drop_guard(),
+            client: workload.client().clone(),
+            claims: link.watch(),
+            classes: link.watch(),
+            volumes: link.watch(),
+            attachments: link.watch(),
+            known: link.known,
+            _stop: link.stop.drop_guard(),
         }
     }
 
-    pub fn is_spent(&self) -> bool {
-        self.stop.token().is_cancelled()
+    /// Returns whether the kinds are listed that only administrators create.
+    pub fn has_synced(&self) -> bool {
+        self.classes.has_synced() && self.volumes.has_synced() && self.attachments.has_synced()
     }
 
-    pub fn has_synced(&self) -> bool {
+    pub fn has_claims(&self) -> bool {
         self.claims.has_synced()
-            && self.classes.has_synced()
-            && self.volumes.has_synced()
-            && self.attachments.has_synced()
+    }
+
+    /// Names the volumes whose objects are cached even past the limit.
+    pub fn prefer(&self, known: Known) {
+        *self.known.write() = known;
+    }
+
+    /// Lists each kind again of which objects were left out.
+    pub fn complete(&self) {
+        relist_if_over_limit(&self.claims);
+        relist_if_over_limit(&self.classes);
+        relist_if_over_limit(&self.volumes);
+        relist_if_over_limit(&self.attachments);
     }
 
     pub fn objects(&self) -> Objects {
-        let mut objects = Objects {
+        let unlisted = "the cluster has not listed its claims yet; it may have too many large ones";
+        let omissions = [
+            (!self.has_claims()).then(|| unlisted.to_owned()),
+            omission(&self.claims),
+            omission(&self.classes),
+            omission(&self.volumes),
+            omission(&self.attachments),
+        ];
+        Objects {
             claims: self.claims.all(),
             classes: by_name(&self.classes),
             volumes: by_name(&self.volumes),
             attachments: self.attachments.all(),
-        };
-        objects
-            .volumes
-            .retain(|_, volume| volume.spec.csi.driver == DRIVER);
-        objects
-            .attachments
-            .retain(|attachment| attachment.spec.attacher == DRIVER);
-        objects
+            omissions: omissions.into_iter().flatten().collect(),
+            lacks_volumes: self.volumes.over_limit().is_some(),
+        }
     }
+}
+
+fn relist_if_over_limit<K: CacheableResource>(informer: &Informer<K>) {
+    if informer.over_limit().is_some() {
+        informer.relist();
+    }
+}
+
+fn omission<K: CacheableResource>(informer: &Informer<K>) -> Option<String> {
+    Some(limits::describe(&informer.over_limit()?, &informer.all()))
 }
 
 fn by_name<K: CacheableResource>(informer: &Informer<K>) -> BTreeMap<String, Arc<K>> {
@@ -143,32 +138,4 @@ fn by_name<K: CacheableResource>(informer: &Informer<K>) -> BTreeMap<String, Arc
         .into_iter()
         .map(|object| (object.name_any(), object))
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use manager::random::SystemRandom;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn ends_when_all_responses_together_exceed_the_budget() {
-        let server = service_fn(async |_| {
-            Ok::<_, BoxError>(http::Response::new(Body::from(vec![
-                b' ';
-                BUDGET_MIB << 19
-            ])))
-        });
-        let link = Link {
-            random: Arc::new(SystemRandom),
-            notify: Arc::new(|| {}),
-            received: Arc::default(),
-            stop: CancellationToken::new(),
-        };
-        let client = link.metered(&Client::new(server, "default"));
-        for is_over in [false, false, true] {
-            let response = client.request_text(http::Request::default()).await;
-            assert_eq!([response.is_err(), link.stop.is_cancelled()], [is_over; 2]);
-        }
-    }
 }

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use dcs_api::volumes::{VolumeUsage, Volumes};
+use dcs_api::{
+    sequence::VIRTIO_SLOTS,
+    volumes::{VolumeUsage, Volumes},
+};
 use dcs_proto::v1::{self, Volume};
 
 use super::{
+    index::Index,
     inventory::{Inventory, Node},
-    objects::{Attachment, Claim, Objects, PersistentVolume, SELECTED_NODE, Subject},
+    objects::{Attachment, Claim, DRIVER, Objects, PersistentVolume, SELECTED_NODE, Subject},
     parameters::Parameters,
     step::{Call, Next, Write},
     work::{SLOW_TASK, Work},
@@ -15,13 +19,15 @@ use super::{
 
 /// Time in which a kubelet reports the volumes that it uses. A restored etcd has an old report.
 const KUBELET_REPORT: Duration = Duration::from_secs(30);
-/// A VM has this many slots for VIRTIO disks.
-const SLOTS: u32 = 25;
+/// Calls after which an attachment ends although its VM still has the volume.
+const DETACH_ATTEMPTS: u32 = 3;
+/// Time after which it ends in any case. A Node with all its volumes needs about half of that.
+const DETACH_TIME: Duration = Duration::from_secs(180);
 pub(super) const BUS: &str = "VIRTIO";
 
 pub(super) struct Facts<'a, 'work> {
     pub settings: &'a Volumes,
-    pub nodes: &'a [Node],
+    pub index: Index<'a>,
     pub objects: &'a Objects,
     pub inventory: &'a Inventory,
     pub work: &'work Work,
@@ -47,7 +53,7 @@ pub(super) fn free_slot(vm: &v1::Machine, inventory: &Inventory) -> Option<u32> 
     };
     let own = disks().filter(|disk| !inventory.volumes.contains_key(&disk.serial));
     let last = own.map(|disk| disk.sequence).max().unwrap_or(1);
-    (last + 1..=SLOTS).find(|slot| disks().all(|disk| disk.sequence != *slot))
+    (last + 1..=VIRTIO_SLOTS).find(|slot| disks().all(|disk| disk.sequence != *slot))
 }
 
 impl<'a> Facts<'a, '_> {
@@ -76,34 +82,54 @@ impl<'a> Facts<'a, '_> {
         if let Some(running) = self.task(&name) {
             return Some(running);
         }
-        let parameters = match self.objects.classes.get(claim.class_name()) {
+        let class = self.objects.classes.get(claim.class_name());
+        // Users can copy the annotation that names this driver, but cannot change a class.
+        let parameters = match class.filter(|class| class.provisioner == DRIVER) {
             Some(class) => Parameters::new(claim, class, self.settings),
             None => Err(format!(
-                "StorageClass {} does not exist",
+                "StorageClass {} does not exist, or its provisioner is not {DRIVER}",
                 claim.class_name()
             )),
         };
-        Some(match (parameters, self.inventory.named(&name)) {
+        Some(match (parameters, self.index.volume_named(&name)) {
             (Ok(parameters), Some(volume)) if volume.owner.is_some() || claim.is_pending() => self
                 .obstacle(volume)
                 .unwrap_or(Next::Write(Write::Publish(parameters, volume))),
+            (Err(_), Some(volume)) if self.is_abandoned(claim, volume) => {
+                self.obstacle(volume).unwrap_or_else(|| self.delete(volume))
+            }
             _ if !claim.is_pending() => Next::Write(Write::RemoveFinalizer),
             (Ok(parameters), _) => self.create(name, parameters),
             (Err(problem), _) => Next::Blocked(problem),
         })
     }
 
+    /// Returns whether a volume was never used, and its claim is deleted. Without a class, it gets
+    /// no `PersistentVolume` whose policy could decide.
+    fn is_abandoned(&self, claim: &Claim, volume: &Volume) -> bool {
+        Subject::Claim(claim).is_deleting()
+            && claim.spec.volume_name.is_empty()
+            && volume.owner.is_some()
+            && !volume.bound
+            && self.index.keeper(volume).is_none()
+    }
+
+    fn delete(&self, volume: &'a Volume) -> Next<'a> {
+        if self.objects.lacks_volumes {
+            let cause = "the volume is kept while the cluster has too many PersistentVolumes, \
+                         because one that is ignored may need it";
+            return Next::Blocked(cause.to_owned());
+        }
+        Next::Call(Call::Delete(volume))
+    }
+
     fn create(&self, name: String, parameters: Parameters<'a>) -> Next<'a> {
         let claim = parameters.claim;
         let selected = claim.annotation(SELECTED_NODE);
         let node = match selected {
-            Some(name) => self.node(name),
+            Some(name) => self.index.node(name),
             None if parameters.waits_for_pod() => return Next::InProgress,
-            None => self
-                .nodes
-                .iter()
-                .filter(|node| !node.is_ending)
-                .min_by_key(|node| node.is_control_plane),
+            None => self.index.any_node,
         };
         let Some(node) = node else {
             return selected.map_or(Next::InProgress, |_| Next::Write(Write::Reschedule));
@@ -134,7 +160,7 @@ impl<'a> Facts<'a, '_> {
         };
         (requested > volume.size_gib && requested > present).then(|| {
             self.obstacle(volume)
-                .or_else(|| self.holder(volume).and_then(wait_for_ending))
+                .or_else(|| self.index.holder(volume).and_then(wait_for_ending))
                 .unwrap_or_else(|| self.within_limits(Call::Grow(volume, requested)))
         })
     }
@@ -142,17 +168,29 @@ impl<'a> Facts<'a, '_> {
     fn maintain(&self, bound: &'a PersistentVolume) -> Option<Next<'a>> {
         let subject = Subject::Volume(bound);
         if subject.is_deleting() && bound.status.phase != "Bound" {
-            return release(subject).filter(|_| !self.has_attachment(bound));
+            return release(subject).filter(|_| !self.index.has_attachment(bound));
         }
         let volume = self.inventory.volumes.get(bound.handle())?;
         let has_grown =
             volume.size_gib > bound.spec.capacity.gb() && self.obstacle(volume).is_none();
-        has_grown.then_some(Next::Write(Write::SetCapacity(volume.size_gib)))
+        if has_grown {
+            return Some(Next::Write(Write::SetCapacity(volume.size_gib)));
+        }
+        self.make_room(volume, subject)
+    }
+
+    /// A volume that the site did not detach keeps a slot, which the scheduler counts as free.
+    fn make_room(&self, volume: &'a Volume, subject: Subject<'_>) -> Option<Next<'a>> {
+        let holder = self.index.holder(volume)?;
+        if !self.index.is_refusing(holder) || self.index.is_wanted(volume, holder) {
+            return None;
+        }
+        self.obstacle(volume).or_else(|| self.free(volume, subject))
     }
 
     fn reclaim(&self, released: &'a PersistentVolume) -> Option<Next<'a>> {
         let subject = Subject::Volume(released);
-        if self.has_attachment(released) {
+        if self.index.has_attachment(released) {
             return Some(Next::InProgress);
         }
         let Some(volume) = self.inventory.volumes.get(released.handle()) else {
@@ -162,16 +200,13 @@ impl<'a> Facts<'a, '_> {
                 Some(Next::Write(Write::Delete))
             };
         };
-        let mut all = self.objects.volumes.iter();
-        if let Some((name, _)) =
-            all.find(|(_, other)| other.handle() == released.handle() && !other.is_given_up())
-        {
+        if let Some(name) = self.index.keeper(volume) {
             return Some(Next::Blocked(format!(
                 "the volume is kept until PersistentVolume {name} is deleted too"
             )));
         }
         let obstacle = self.obstacle(volume).or_else(|| self.free(volume, subject));
-        Some(obstacle.unwrap_or(Next::Call(Call::Delete(volume))))
+        Some(obstacle.unwrap_or_else(|| self.delete(volume)))
     }
 
     /// The status of the attachment proves nothing: etcd may have been restored, or a new machine
@@ -187,7 +222,7 @@ impl<'a> Facts<'a, '_> {
         let Some(volume) = self.inventory.volumes.get(bound.handle()) else {
             return Some(missing(bound));
         };
-        let Some(node) = self.node(name) else {
+        let Some(node) = self.index.node(name) else {
             return Some(Next::Blocked(format!(
                 "Node {name} has no Machine, or that is being deleted; the pod needs another Node"
             )));
@@ -208,8 +243,8 @@ impl<'a> Facts<'a, '_> {
         })
     }
 
-    /// If the site refuses, the attachment ends anyway. Core Cluster API would otherwise never stop
-    /// the VM, and no pod could use the volume even there. It still moves only when it is free.
+    /// However the site fails to detach, the attachment ends. Core Cluster API would otherwise never
+    /// stop the VM, and no pod could use the volume even there. It still moves only when it is free.
     fn detach(&self, attachment: &'a Attachment) -> Option<Next<'a>> {
         let subject = Subject::Attachment(attachment);
         let end = release(subject)?;
@@ -218,15 +253,22 @@ impl<'a> Facts<'a, '_> {
         else {
             return Some(end);
         };
-        let Some(node) = self.node(&attachment.spec.node_name) else {
+        let Some(node) = self.index.node(&attachment.spec.node_name) else {
             return Some(end);
         };
-        if let Some(obstacle) = self.obstacle(volume) {
-            return Some(obstacle);
-        }
         let progress = self.work.requests.get(&subject.key());
-        let failure = progress.and_then(|progress| progress.failure.as_ref());
-        let is_refused = failure.is_some_and(|failure| failure.is_refusal);
+        let is_overdue = progress.is_some_and(|progress| self.now >= progress.since + DETACH_TIME);
+        match self.obstacle(volume) {
+            _ if is_overdue => return Some(end),
+            Some(Next::Blocked(_)) => return Some(end),
+            Some(obstacle) => return Some(obstacle),
+            None => {}
+        }
+        let is_refused = progress.is_some_and(|progress| {
+            let failure = progress.failure.as_ref();
+            failure.is_some_and(|failure| failure.is_refusal)
+                || progress.attempts >= DETACH_ATTEMPTS
+        });
         let is_there = volume.bound && volume.machine_urns.contains(&node.vm);
         Some(if is_there && !is_refused {
             Next::Call(Call::Detach(volume, node))
@@ -240,7 +282,7 @@ impl<'a> Facts<'a, '_> {
         if !volume.bound {
             return None;
         }
-        let Some(holder) = self.holder(volume) else {
+        let Some(holder) = self.index.holder(volume) else {
             return Some(Next::Wait(format!(
                 "volume {} is attached to a VM that is no Node; have it detached at the site",
                 volume.name
@@ -250,14 +292,7 @@ impl<'a> Facts<'a, '_> {
             return Some(wait);
         }
         let name = &holder.name;
-        let is_wanted = self.objects.attachments.iter().any(|attachment| {
-            attachment.spec.node_name == *name
-                && self
-                    .objects
-                    .volume_of(attachment)
-                    .is_some_and(|bound| bound.handle() == volume.serial)
-        });
-        if is_wanted {
+        if self.index.is_wanted(volume, holder) {
             return Some(Next::Blocked(format!(
                 "the volume is in use on Node {name}; stop its pod there"
             )));
@@ -315,26 +350,6 @@ impl<'a> Facts<'a, '_> {
             Err(problem) => Next::Blocked(problem),
         }
     }
-
-    fn node(&self, name: &str) -> Option<&'a Node> {
-        self.nodes
-            .iter()
-            .find(|node| node.name == name && !node.is_ending)
-    }
-
-    /// Returns the Node whose VM has a volume.
-    fn holder(&self, volume: &Volume) -> Option<&'a Node> {
-        self.nodes
-            .iter()
-            .find(|node| volume.machine_urns.contains(&node.vm))
-    }
-
-    fn has_attachment(&self, volume: &PersistentVolume) -> bool {
-        let attachments = self.objects.attachments.iter();
-        attachments
-            .filter_map(|attachment| self.objects.volume_of(attachment))
-            .any(|other| other.metadata.name == volume.metadata.name)
-    }
 }
 
 /// A VM that is being deleted gets no calls for its volumes: the controller of its machine detaches
@@ -342,7 +357,8 @@ impl<'a> Facts<'a, '_> {
 fn wait_for_ending<'a>(holder: &Node) -> Option<Next<'a>> {
     holder.is_ending.then(|| {
         Next::Wait(format!(
-            "the volume is free when the VM of Node {} has stopped",
+            "the volume is free when the site has detached it from the VM of Node {}, which is \
+             being deleted; if its host has failed, have it detached in the portal",
             holder.name
         ))
     })

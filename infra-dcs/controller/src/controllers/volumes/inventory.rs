@@ -60,33 +60,40 @@ impl Inventory {
     }
 
     /// The site allows two volumes with one name. The first has the lower number in its URN.
-    pub fn named(&self, name: &str) -> Option<&v1::Volume> {
-        let named = self.volumes.values().filter(|volume| volume.name == name);
-        named.min_by_key(|volume| (volume.urn.len(), &volume.urn))
+    pub fn by_name(&self) -> BTreeMap<&str, &v1::Volume> {
+        let mut named = BTreeMap::new();
+        for volume in self.volumes.values() {
+            let first = named.entry(volume.name.as_str()).or_insert(volume);
+            if (volume.urn.len(), &volume.urn) < (first.urn.len(), &first.urn) {
+                *first = volume;
+            }
+        }
+        named
     }
 
     /// Returns the usage after all running tasks. A volume that is busy without a known task may be
     /// growing for an earlier process.
     pub fn usage(&self, work: &Work, objects: &Objects) -> VolumeUsage {
-        let requested = |serial: &str| {
-            let claims = objects.claims.iter().filter(|claim| {
-                let bound = objects.volumes.get(&claim.spec.volume_name);
-                bound.is_some_and(|bound| bound.handle() == serial)
-            });
-            claims.map(|claim| claim.spec.resources.requests.gb()).max()
-        };
+        let mut requested = BTreeMap::<_, u64>::new();
+        for claim in &objects.claims {
+            if let Some(bound) = objects.volumes.get(&claim.spec.volume_name) {
+                let largest = requested.entry(bound.handle()).or_default();
+                *largest = claim.spec.resources.requests.gb().max(*largest);
+            }
+        }
         let listed = self.volumes.values().map(|volume| {
             let future = match work.tasks.get(&volume.name) {
                 Some(task) => Some(task.size_gb),
                 None if volume.usable => None,
-                None => requested(&volume.serial),
+                None => requested.get(volume.serial.as_str()).copied(),
             };
             volume.size_gib.max(future.unwrap_or_default())
         });
+        let named = self.by_name();
         let unlisted = work
             .tasks
             .iter()
-            .filter(|(name, _)| self.named(name).is_none());
+            .filter(|(name, _)| !named.contains_key(name.as_str()));
         sum(listed.chain(unlisted.map(|(_, task)| task.size_gb)))
     }
 

@@ -7,7 +7,9 @@
 mod act;
 mod connection;
 mod decide;
+mod index;
 mod inventory;
+mod limits;
 mod objects;
 mod observe;
 mod parameters;
@@ -37,8 +39,10 @@ use parking_lot::Mutex;
 
 pub use self::{act::EFFECTS, objects::DRIVER, watches::register};
 use self::{
-    connection::{BUDGET_MIB, Connection},
+    connection::Connection,
     inventory::{Inventory, Node},
+    limits::Known,
+    objects::Objects,
     pass::{Pass, State, Summary},
     work::Failure,
 };
@@ -58,6 +62,10 @@ const RETRY: Duration = Duration::from_secs(10);
 const RECOUNT: Duration = Duration::from_secs(60);
 /// Time in which a new connection must list the objects.
 const SYNC: Duration = Duration::from_secs(60);
+/// Time for which a new connection waits for its claims, before it serves the other requests.
+const CLAIMS_SYNC: Duration = Duration::from_secs(10);
+/// Interval at which a kind is listed again while it exceeds its limit.
+const RELIST: Duration = Duration::from_secs(100);
 /// Age at which a connection is renewed, with the current kubeconfig.
 const RENEWAL: Duration = Duration::from_secs(3600);
 
@@ -87,6 +95,7 @@ struct Memory {
     settings: Volumes,
     connection: Option<Connection>,
     connected_at: Duration,
+    next_relist: Duration,
     has_plugin: bool,
     state: State,
     not_before: Duration,
@@ -114,6 +123,21 @@ impl Memory {
         }
         self.nodes = nodes;
         self.settings = settings.clone();
+    }
+
+    /// Lets the objects of the site's volumes into the caches, and finds out whether those that
+    /// were left out fit now. Returns the delay of the next check.
+    fn complete_caches(&mut self, objects: &Objects, now: Duration) -> Option<Duration> {
+        let connection = self.connection.as_ref()?;
+        connection.prefer(Known::new(&self.state.inventory, objects));
+        if objects.omissions.is_empty() {
+            return None;
+        }
+        if now >= self.next_relist && self.state.listed_at.is_some() {
+            connection.complete();
+            self.next_relist = now + RELIST;
+        }
+        Some(SYNC / 4)
     }
 
     fn disconnect(
@@ -242,11 +266,9 @@ impl VolumeReconciler {
         if let Err(summary) = self.connect(&key, cluster, memory).await {
             return Ok(Some(summary));
         }
-        let Some(connection) = memory
-            .connection
-            .as_ref()
-            .filter(|found| found.has_synced())
-        else {
+        let is_late = self.clock.monotonic() >= memory.connected_at + CLAIMS_SYNC;
+        let is_ready = |found: &&Connection| found.has_synced() && (found.has_claims() || is_late);
+        let Some(connection) = memory.connection.as_ref().filter(is_ready) else {
             return Ok(None);
         };
         let objects = connection.objects();
@@ -272,19 +294,20 @@ impl VolumeReconciler {
             clock: &*self.clock,
             may_act: &|| self.may_act(&key, &owner.management_cluster),
         };
-        Ok(Some(
-            match (pass.run(site, &mut memory.state).await, installed) {
-                (Ok(summary), Ok(())) => summary,
-                // An earlier plugin may still run, so the requests were served anyway.
-                (Ok(summary), Err(cause)) => Summary {
-                    condition: status::waiting(&format!("cannot install the node plugin: {cause}")),
-                    again_after: summary.again_after.or(Some(SYNC)),
-                },
-                (Err(cause), _) => {
-                    memory.disconnect(status::unknown(&cause), RETRY, self.clock.monotonic())
-                }
+        let passed = pass.run(site, &mut memory.state).await;
+        let now = self.clock.monotonic();
+        let mut summary = match (passed, installed) {
+            (Ok(summary), Ok(())) => summary,
+            // An earlier plugin may still run, so the requests were served anyway.
+            (Ok(summary), Err(cause)) => Summary {
+                condition: status::waiting(&format!("cannot install the node plugin: {cause}")),
+                again_after: summary.again_after.or(Some(SYNC)),
             },
-        ))
+            (Err(cause), _) => memory.disconnect(status::unknown(&cause), RETRY, now),
+        };
+        let for_caches = memory.complete_caches(&objects, now);
+        summary.again_after = summary.again_after.into_iter().chain(for_caches).min();
+        Ok(Some(summary))
     }
 
     /// Opens or renews the connection.
@@ -297,18 +320,11 @@ impl VolumeReconciler {
         let now = self.clock.monotonic();
         if let Some(connection) = &memory.connection {
             let age = now.saturating_sub(memory.connected_at);
-            if connection.is_spent() && age < SYNC {
-                let cause = format!(
-                    "the claims, PersistentVolumes, VolumeAttachments and StorageClasses of the \
-                     cluster and their changes exceed {BUDGET_MIB} MiB in a minute; delete some"
-                );
-                return Err(memory.disconnect(status::waiting(&cause), SYNC, now));
-            }
             if !connection.has_synced() && age >= SYNC {
-                let cause = "the workload cluster does not list its claims";
+                let cause = "the workload cluster does not list its volumes";
                 return Err(memory.disconnect(status::unknown(cause), RETRY, now));
             }
-            if !connection.is_spent() && age < RENEWAL {
+            if age < RENEWAL {
                 return Ok(());
             }
         }
@@ -318,7 +334,9 @@ impl VolumeReconciler {
         let enqueuer = self.enqueuer.clone();
         let key = key.clone();
         let notify = Arc::new(move || enqueuer.enqueue(key.clone()));
-        memory.connection = Some(Connection::open(&client, Arc::clone(&self.random), notify));
+        let known = Known::new(&memory.state.inventory, &Objects::default());
+        let random = Arc::clone(&self.random);
+        memory.connection = Some(Connection::open(&client, known, random, notify));
         memory.connected_at = now;
         memory.has_plugin = false;
         Ok(())

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::api::{core::v1 as core_v1, storage::v1 as storage_v1};
 use kube::{
-    Resource,
+    Resource, ResourceExt,
     api::{ApiResource, ObjectMeta},
 };
 use serde::{Deserialize, de::IgnoredAny};
@@ -19,22 +19,29 @@ pub(super) const FINALIZER: &str = "dcs.infrastructure.cluster.x-k8s.io/volume";
 /// Annotation of a claim with the Node that the scheduler has chosen.
 pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+/// Older charts name the class of a claim in this annotation.
+const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+pub(super) const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+/// All annotations that are read.
+pub(super) const ANNOTATIONS: [&str; 4] = [SELECTED_NODE, PROVISIONER, CLASS, DEFAULT_CLASS];
 
-/// The cached objects of one cluster.
+/// The cached objects of one cluster. Those of other drivers are left out.
 #[derive(Default)]
 pub(super) struct Objects {
     pub claims: Vec<Arc<Claim>>,
     pub classes: BTreeMap<String, Arc<Class>>,
-    /// Only those of this driver.
     pub volumes: BTreeMap<String, Arc<PersistentVolume>>,
-    /// Only those of this driver.
     pub attachments: Vec<Arc<Attachment>>,
+    /// Why further objects may exist, for the owner of the cluster.
+    pub omissions: Vec<String>,
+    /// Whether further `PersistentVolume`s may exist.
+    pub lacks_volumes: bool,
 }
 
 impl Objects {
     pub fn volume_of(&self, attachment: &Attachment) -> Option<&PersistentVolume> {
         self.volumes
-            .get(&attachment.spec.source.persistent_volume_name)
+            .get(attachment.volume_name())
             .map(AsRef::as_ref)
     }
 
@@ -182,21 +189,24 @@ impl Claim {
             .map(String::as_str)
     }
 
+    pub fn provisioner(&self) -> Option<&str> {
+        self.annotation(PROVISIONER)
+    }
+
     /// Whether Kubernetes waits for this driver to create a volume. A populator fills another claim
     /// from its own kind of source, and binds the volume to this one.
     pub fn is_pending(&self) -> bool {
         let is_built_in = |source: &DataSource| {
             ["PersistentVolumeClaim", "VolumeSnapshot"].contains(&source.kind.as_str())
         };
-        self.annotation(PROVISIONER) == Some(DRIVER)
+        self.provisioner() == Some(DRIVER)
             && self.spec.volume_name.is_empty()
             && self.metadata.deletion_timestamp.is_none()
             && self.spec.data_source_ref.as_ref().is_none_or(is_built_in)
     }
 
-    /// Older charts name the class in an annotation.
     pub fn class_name(&self) -> &str {
-        self.annotation("volume.beta.kubernetes.io/storage-class")
+        self.annotation(CLASS)
             .unwrap_or(&self.spec.storage_class_name)
     }
 
@@ -217,8 +227,16 @@ pub(super) struct Class {
     pub allowed_topologies: Vec<IgnoredAny>,
     pub mount_options: Vec<String>,
     pub parameters: BTreeMap<String, String>,
+    pub provisioner: String,
     pub reclaim_policy: Option<String>,
     pub volume_binding_mode: String,
+}
+
+impl Class {
+    pub fn is_default(&self) -> bool {
+        let mark = self.annotations().get(DEFAULT_CLASS);
+        mark.is_some_and(|value| value == "true")
+    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Resource)]
@@ -273,6 +291,13 @@ pub(super) struct Attachment {
     pub metadata: ObjectMeta,
     pub spec: AttachmentSpec,
     pub status: AttachmentStatus,
+}
+
+impl Attachment {
+    /// Returns the name of its `PersistentVolume`.
+    pub fn volume_name(&self) -> &str {
+        &self.spec.source.persistent_volume_name
+    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -11,6 +11,7 @@ use manager::clock::Clock;
 use super::{
     act::{self, Actor},
     decide::{Facts, is_awaited},
+    index::Index,
     inventory::{Inventory, Node},
     objects::{Objects, Subject},
     observe::{self, Reader},
@@ -176,7 +177,7 @@ impl Pass<'_> {
     fn decide<'a>(&'a self, inventory: &'a Inventory, work: &Work) -> Vec<Plan<'a>> {
         let facts = Facts {
             settings: self.settings,
-            nodes: self.nodes,
+            index: Index::new(self.nodes, self.objects, inventory, work),
             objects: self.objects,
             inventory,
             work,

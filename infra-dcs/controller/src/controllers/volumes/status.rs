@@ -111,9 +111,12 @@ pub(super) fn condition(
     objects: &Objects,
     inventory: &Inventory,
 ) -> ConditionUpdate {
-    if !problems.is_empty() {
-        let lines = problems.iter().map(|problem| problem.for_owner(objects));
-        let message = first_of(lines.collect(), "\n");
+    if !problems.is_empty() || !objects.omissions.is_empty() {
+        let requests = problems.iter().map(|problem| problem.for_owner(objects));
+        let omissions = objects.omissions.iter().map(|text| tame(text));
+        let mut lines: Vec<_> = omissions.collect();
+        lines.extend((!problems.is_empty()).then(|| first_of(requests.collect(), "\n")));
+        let message = lines.join("\n");
         return ConditionUpdate::new(VOLUMES, false, ClusterReason::VolumesWaiting, message);
     }
     let used: BTreeSet<_> = objects

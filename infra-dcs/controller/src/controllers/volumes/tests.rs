@@ -4,17 +4,20 @@ use std::{sync::Arc, time::Duration};
 
 use dcs_api::{DCSCluster, DCSClusterSpec};
 use dcs_proto::{MachineError, error::Reason, v1};
+use manager::informer::Admission;
 use rstest::rstest;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{
     decide::{Facts, free_slot},
+    index::Index,
     inventory::{Inventory, Node, prefix},
-    objects::{Claim, DRIVER, FINALIZER, Objects, Subject},
+    limits::{self, Known, MAX_OBJECTS},
+    objects::{Attachment, Claim, DRIVER, FINALIZER, Objects, Subject},
     quantity::whole_gib,
     status::Problem,
-    work::{Task, Work},
+    work::{Failure, Task, Work},
 };
 
 fn merged<T: DeserializeOwned>(mut object: Value, change: &Value) -> T {
@@ -29,6 +32,7 @@ fn inventory() -> Inventory {
     let volume = |serial: &str, vms: &[&str]| {
         let volume = v1::Volume {
             serial: serial.to_owned(),
+            name: format!("c-pvc-{serial}"),
             size_gib: 4,
             usable: true,
             owner: Some(v1::Owner::default()),
@@ -51,6 +55,10 @@ fn inventory() -> Inventory {
 
 /// Describes the decision for the first request that needs one.
 fn decision(objects: &Objects, settings: &Value) -> String {
+    decision_after(&Work::default(), Duration::ZERO, objects, settings)
+}
+
+fn decision_after(work: &Work, now: Duration, objects: &Objects, settings: &Value) -> String {
     let node = |name: &str| Node {
         name: name.to_owned(),
         vm: name.to_owned(),
@@ -58,14 +66,15 @@ fn decision(objects: &Objects, settings: &Value) -> String {
         ..Node::default()
     };
     let inventory = inventory();
+    let nodes = ["a", "b", "ending"].map(node);
     let facts = Facts {
         settings: &merged(json!({"datastores": ["ds"], "totalGB": 14}), settings),
-        nodes: &["a", "b", "ending"].map(node),
+        index: Index::new(&nodes, objects, &inventory, work),
         objects,
         inventory: &inventory,
-        work: &Work::default(),
+        work,
         usage: inventory.listed(),
-        now: Duration::ZERO,
+        now,
     };
     let next = objects.subjects().find_map(|subject| facts.decide(subject));
     format!("{next:?}")
@@ -79,6 +88,7 @@ fn decision(objects: &Objects, settings: &Value) -> String {
 #[case(json!({"claim": {"spec": {"dataSourceRef": {"kind": "VolumeSnapshot"}}}}), "spec.dataSource")]
 #[case(json!({"claim": {"spec": {"accessModes": ["ReadWriteMany"]}}}), "spec.accessModes")]
 #[case(json!({"claim": {"spec": {"storageClassName": "x"}}}), "StorageClass x does not exist")]
+#[case(json!({"class": {"provisioner": "other"}}), "its provisioner is not")]
 #[case(json!({"class": {"parameters": {"fsType": "xfs"}}}), "parameter fsType is unknown")]
 #[case(json!({"class": {"parameters": {"datastore": "other"}}}), "use datastore ds")]
 #[case(json!({"class": {"parameters": {"provisioning": "fat"}}}), "provisioning must be Thin")]
@@ -92,7 +102,11 @@ fn judges_a_new_claim(#[case] change: Value, #[case] expected: &str) {
     });
     let objects = Objects {
         claims: vec![merged(claim, &change["claim"])],
-        classes: [("dcs".to_owned(), merged(json!({}), &change["class"]))].into(),
+        classes: [(
+            "dcs".to_owned(),
+            merged(json!({"provisioner": DRIVER}), &change["class"]),
+        )]
+        .into(),
         ..Objects::default()
     };
     let found = decision(&objects, &change["settings"]);
@@ -163,6 +177,125 @@ fn two_persistent_volumes_do_not_share_a_volume_between_nodes() {
         )));
     }
     assert!(decision(&objects, &Value::Null).contains("in use on Node a"));
+}
+
+#[test]
+fn deletes_no_data_while_persistent_volumes_are_unknown() {
+    let mut objects = with_volumes(&json!([{}]));
+    objects.lacks_volumes = true;
+    assert!(decision(&objects, &Value::Null).contains("the volume is kept"));
+}
+
+#[rstest]
+#[case(json!({}), "Some(Call(Delete")]
+#[case(json!({"spec": {"volumeName": "pvc-free"}}), "Some(Write(RemoveFinalizer")]
+#[case(json!({"metadata": {"uid": "own"}}), "Some(Write(RemoveFinalizer")]
+fn deletes_the_unused_volume_of_a_claim_that_went_with_its_class(
+    #[case] change: Value,
+    #[case] expected: &str,
+) {
+    let deleted = "2027-01-01T00:00:00Z";
+    let metadata = json!({"uid": "free", "finalizers": [FINALIZER], "deletionTimestamp": deleted});
+    let objects = Objects {
+        claims: vec![merged(json!({"metadata": metadata}), &change)],
+        ..Objects::default()
+    };
+    let found = decision(&objects, &Value::Null);
+    assert!(found.starts_with(expected), "{found}");
+}
+
+/// Returns the volumes `own` and `free`, and an attachment of one of them to the Node `a`.
+fn with_attachment(volume: &str, metadata: &Value) -> Objects {
+    let bound =
+        |handle| json!({"spec": {"csi": {"volumeHandle": handle}}, "status": {"phase": "Bound"}});
+    let mut objects = with_volumes(&json!([bound("own"), bound("free")]));
+    let attachment = json!({
+        "metadata": {"uid": "attachment", "finalizers": [FINALIZER]},
+        "spec": {"nodeName": "a", "source": {"persistentVolumeName": volume}},
+    });
+    let change = json!({"metadata": metadata});
+    objects.attachments.push(merged(attachment, &change));
+    objects
+}
+
+#[rstest]
+#[case(2, 179, "Some(Call(Detach")]
+#[case(3, 0, "Some(Write(RemoveFinalizer")]
+#[case(0, 180, "Some(Write(RemoveFinalizer")]
+fn an_attachment_ends_however_the_site_fails(
+    #[case] attempts: u32,
+    #[case] seconds: u64,
+    #[case] expected: &str,
+) {
+    let objects = with_attachment("0", &json!({"deletionTimestamp": "2027-01-01T00:00:00Z"}));
+    let mut work = Work::default();
+    let key = Subject::Attachment(&objects.attachments[0]).key();
+    work.progress(key, Duration::ZERO).attempts = attempts;
+    let found = decision_after(&work, Duration::from_secs(seconds), &objects, &Value::Null);
+    assert!(found.starts_with(expected), "{found}");
+}
+
+#[test]
+fn a_volume_that_was_left_on_a_node_gives_way_when_another_does_not_fit() {
+    let objects = with_attachment("1", &json!({}));
+    let left = Subject::Volume(&objects.volumes["0"]);
+    let nodes = [Node {
+        name: "a".to_owned(),
+        vm: "a".to_owned(),
+        ..Node::default()
+    }];
+    let inventory = inventory();
+    let is_taken_back = |failure| {
+        let mut work = Work::default();
+        work.progress(left.key(), Duration::ZERO);
+        let key = Subject::Attachment(&objects.attachments[0]).key();
+        work.progress(key, Duration::ZERO).failure = failure;
+        let facts = Facts {
+            settings: &dcs_api::volumes::Volumes::default(),
+            index: Index::new(&nodes, &objects, &inventory, &work),
+            objects: &objects,
+            inventory: &inventory,
+            work: &work,
+            usage: inventory.listed(),
+            now: Duration::from_secs(60),
+        };
+        format!("{:?}", facts.decide(left)).contains("TakeBack")
+    };
+    assert!(is_taken_back(Some(Failure::new("no slot"))) && !is_taken_back(None));
+}
+
+#[rstest]
+#[case(json!({}), 0, Admission::Keep)]
+#[case(json!({}), MAX_OBJECTS, Admission::OverLimit)]
+#[case(json!({"metadata": {"uid": "own"}}), MAX_OBJECTS, Admission::Keep)]
+#[case(json!({"metadata": {"uid": "own"}}), 2 * MAX_OBJECTS, Admission::OverLimit)]
+#[case(json!({"metadata": {"annotations": {"large": "x".repeat(250_000)}}}), 0, Admission::Keep)]
+#[case(json!({"metadata": {"finalizers": vec!["a/b"; 2000]}}), 0, Admission::OverLimit)]
+#[case(json!({"metadata": {"annotations": null}}), MAX_OBJECTS, Admission::Ignore)]
+#[case(json!({"metadata": {"annotations": null}, "status": {"capacity": {"storage": "1Gi"}}}), 0, Admission::Keep)]
+fn caches_only_the_claims_that_are_needed_and_fit(
+    #[case] change: Value,
+    #[case] cached: usize,
+    #[case] expected: Admission,
+) {
+    let claim = json!({
+        "metadata": {"annotations": {"volume.kubernetes.io/storage-provisioner": DRIVER}},
+        "spec": {"resources": {"requests": {"storage": "2Gi"}}},
+    });
+    let mut claim: Claim = merged(claim, &change);
+    let known = Known::new(&inventory(), &Objects::default());
+    assert_eq!(limits::admit(&mut claim, cached, &known), expected);
+}
+
+#[test]
+fn caches_the_attachments_of_existing_volumes_past_the_limit() {
+    let known = Known::new(&inventory(), &with_volumes(&json!([{}])));
+    let is_kept = |name| {
+        let spec = json!({"spec": {"attacher": DRIVER, "source": {"persistentVolumeName": name}}});
+        let mut attachment: Attachment = merged(spec, &Value::Null);
+        limits::admit(&mut attachment, MAX_OBJECTS, &known) == Admission::Keep
+    };
+    assert_eq!(["pvc-own", "0", "other"].map(is_kept), [true, true, false]);
 }
 
 #[test]

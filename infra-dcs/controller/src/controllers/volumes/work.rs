@@ -75,7 +75,7 @@ pub(super) struct Task {
 #[derive(Default)]
 pub(super) struct Progress {
     pub since: Duration,
-    attempts: u32,
+    pub attempts: u32,
     pub not_before: Duration,
     pub failure: Option<Failure>,
     /// Describes the last step, if that was a call.

@@ -480,3 +480,20 @@ fn lists_disks_as_the_vm_has_them() {
     insta::assert_snapshot!("disk_calls", calls.join("\n"));
     assert!(disks::script("an-instance", &disks::as_attached(Vec::new(), &attached)).is_none());
 }
+
+#[test]
+fn a_node_learns_how_few_slots_its_disks_leave_for_volumes() {
+    let slots = |sequence, bus: &str| {
+        let last = Disk {
+            sequence,
+            bus: bus.to_owned(),
+            ..Disk::default()
+        };
+        disks::volume_slots(&[template_disks(), vec![last]].concat())
+    };
+    assert_eq!(
+        [9, 10, 23].map(|last| slots(last, "")),
+        [None, Some(15), Some(2)]
+    );
+    assert_eq!(slots(23, "SCSI"), None);
+}

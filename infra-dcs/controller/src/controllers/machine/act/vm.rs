@@ -302,6 +302,10 @@ impl MachineReconciler {
         if *step != Step::AttachMedia || context.record.was_started() {
             self.vm_cache.remove(&context.key);
         }
+        let detaching = match step {
+            Step::DetachVolume(disk) => Some(disk.volume_urn.clone()),
+            _ => context.record.detaching.clone(),
+        };
         match self.start_task(context, site, step).await {
             Err(StepError::Failed(error)) => Err(error),
             Err(StepError::Blocked(error))
@@ -336,6 +340,10 @@ impl MachineReconciler {
                     )
                     .await?;
                 }
+                if detaching != context.record.detaching {
+                    let note = |record: &mut MachineRecord| record.detaching = detaching;
+                    self.record(effect, context, note).await?;
+                }
                 let blocked = blocked_by_error(condition_of(work), work.doing(), &error);
                 Ok(StepOutcome::Blocked(blocked))
             }
@@ -343,6 +351,7 @@ impl MachineReconciler {
                 let now = self.clock.now();
                 let mut record = MachineRecord {
                     task: task_record(&task, work, now),
+                    detaching,
                     ..context.record.clone()
                 };
                 // After a crash, the VM shows whether these calls must be repeated.

@@ -5,7 +5,7 @@ use cluster_api::conditions::ConditionUpdate;
 use dcs_proto::v1;
 
 use super::{
-    Decision, Facts, Step,
+    Decision, Facts, Plan, Step,
     conditions::false_condition,
     plan::{POLL, SOON, plan, plan_with_condition, wait},
 };
@@ -55,24 +55,51 @@ pub(super) fn delete_vm(
         return waiting;
     }
     let own = volumes::own(&facts.machine.spec, &facts.record.volumes, vm);
-    let last_detach = facts
-        .record
-        .task
-        .as_ref()
-        .filter(|task| task.work == Work::DetachVolume);
-    match vm.disks.iter().find(|disk| !own.contains(&disk.volume_urn)) {
-        None => plan_with_condition(Step::DeleteVm(own), condition, SOON),
-        // A task that ended without detaching the volume is repeated only after an interval.
-        Some(_)
-            if last_detach
-                .is_some_and(|task| facts.now.duration_since(task.since).unsigned_abs() < POLL) =>
-        {
-            wait(condition, Some(SOON))
-        }
-        Some(disk) => {
-            plan_with_condition(Step::DetachVolume(Box::new(disk.clone())), condition, SOON)
-        }
+    let others = || {
+        vm.disks
+            .iter()
+            .filter(|disk| !own.contains(&disk.volume_urn))
+    };
+    let is_tried = |disk: &&v1::Disk| facts.record.detaching.as_ref() == Some(&disk.volume_urn);
+    // Volumes take turns, so that one which the site keeps does not hold back the others.
+    let after_tried = others().skip_while(|disk| !is_tried(disk)).nth(1);
+    let Some(next) = after_tried.or(others().next()) else {
+        return plan_with_condition(Step::DeleteVm(own), condition, SOON);
+    };
+    let task = facts.record.task.as_ref();
+    let is_recent = task.is_some_and(|task| {
+        task.work == Work::DetachVolume
+            && facts.now.duration_since(task.since).unsigned_abs() < POLL
+    });
+    // A task that ended without detaching the volume is repeated only after an interval.
+    let step = if is_recent && is_tried(&next) {
+        Step::Wait
+    } else {
+        Step::DetachVolume(Box::new(next.clone()))
+    };
+    let mut conditions = vec![condition];
+    if others().any(|disk| is_tried(&disk)) {
+        conditions.push(kept_for(others()));
     }
+    Decision::Plan(Plan {
+        step,
+        conditions,
+        requeue_after: Some(SOON),
+    })
+}
+
+fn kept_for<'a>(disks: impl Iterator<Item = &'a v1::Disk>) -> ConditionUpdate {
+    let names: Vec<_> = disks.map(|disk| disk.name.as_str()).collect();
+    let message = format!(
+        "the stopped VM is kept, because its deletion would delete these volumes, which the site \
+         has not detached: {}; detach them in the portal, and do not delete the VM there",
+        names.join(", ")
+    );
+    false_condition(
+        condition_types::PROVISIONED,
+        MachineReason::UnexpectedResponse,
+        message,
+    )
 }
 
 /// Waits until the pool has detached its disks.

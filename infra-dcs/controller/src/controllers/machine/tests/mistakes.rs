@@ -121,6 +121,29 @@ fn detaches_foreign_volume_before_deleting_the_vm(
 }
 
 #[test]
+fn a_volume_that_the_stopped_vm_keeps_is_reported_and_holds_back_no_other() {
+    let disk = |name: &str| v1::Disk {
+        volume_urn: name.into(),
+        name: name.into(),
+        ..Default::default()
+    };
+    let after = |tried: &str, attached: &[&str]| {
+        let stopped = Fixture::running().vm(Stopped, "").deleting();
+        let fixture = stopped.but(|fixture| {
+            fixture.record.volumes = vec!["system".into()];
+            fixture.record.detaching = Some(tried.into());
+        });
+        let disks = attached.iter().map(|name| disk(name)).collect();
+        with_vm(fixture, |vm| vm.disks = disks).plan()
+    };
+    let detach = |name| Step::DetachVolume(Box::new(disk(name)));
+    assert_eq!(after("a", &["system", "a", "b"]).step, detach("b"));
+    assert_eq!(after("b", &["system", "a", "b"]).step, detach("a"));
+    let is_kept = |tried| format!("{:?}", after(tried, &["a"]).conditions).contains("VM is kept");
+    assert!(is_kept("a") && !is_kept("b"));
+}
+
+#[test]
 fn creates_no_vm_with_an_address_of_another_object() {
     let conflict = addresses::Conflict::Held {
         address: "10.0.0.7".into(),

@@ -87,6 +87,12 @@ pub(super) fn is_due(work: &Work, subject: Subject<'_>, next: &Next<'_>, now: Du
     let is_delayed = progress.is_some_and(|progress| now < progress.not_before);
     match next {
         Next::Call(call) => !is_delayed && work.can_start(call.volume_name(), call.vm(), now),
+        // The end of an attachment must not wait for the backoff of its failed calls.
+        Next::Write(Write::RemoveFinalizer)
+            if progress.is_some_and(|progress| progress.last_call.is_some()) =>
+        {
+            true
+        }
         Next::Write(_) => {
             !is_delayed || progress.is_some_and(|progress| progress.failure.is_none())
         }

@@ -9,11 +9,10 @@ use manager::fault;
 use serde_json::{Value, json};
 
 use super::cluster::{api, create};
-use crate::controllers::volumes::objects::{Class, DRIVER, Objects};
+use crate::controllers::volumes::objects::{Class, DEFAULT_CLASS, DRIVER, Objects};
 
 const NAME: &str = "basalt-dcs-node";
 const NAMESPACE: &str = "kube-system";
-const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// Annotation of the `DaemonSet` with the image that was applied. A policy may rewrite the image.
 const INSTALLED: &str = "infrastructure.cluster.x-k8s.io/image";
 
@@ -60,11 +59,7 @@ fn driver() -> Value {
 }
 
 fn class(objects: &Objects) -> Value {
-    let mut marks = objects
-        .classes
-        .values()
-        .filter_map(|class| class.annotations().get(DEFAULT_CLASS));
-    let is_default = marks.all(|value| value != "true");
+    let is_default = !objects.classes.values().any(|class| class.is_default());
     json!({
         "metadata": {"name": "dcs", "annotations": {DEFAULT_CLASS: is_default.to_string()}},
         "provisioner": DRIVER,

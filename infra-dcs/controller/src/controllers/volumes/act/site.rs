@@ -160,8 +160,9 @@ impl Actor<'_> {
                     }
                 )
             }
-            Call::TakeBack(volume, node) if self.is_in_use(volume, &node.name).await? => {
-                return Err(Failure::new("its kubelet has not unmounted it").into());
+            Call::TakeBack(volume, node) if self.may_be_mounted(volume, node).await? => {
+                let cause = "its kubelet has not unmounted it; if the Node hangs, power its VM off";
+                return Err(Failure::new(cause).into());
             }
             Call::Detach(volume, node) | Call::TakeBack(volume, node) => {
                 send!(
@@ -184,6 +185,12 @@ impl Actor<'_> {
                 )
             }
         })
+    }
+
+    /// The report of a kubelet outlasts its VM.
+    async fn may_be_mounted(&self, volume: &Volume, node: &Node) -> Result<bool, Error> {
+        Ok(self.is_in_use(volume, &node.name).await?
+            && self.site.vm(&node.vm).await?.state() != v1::PowerState::Stopped)
     }
 
     fn check_identity(&self, check: impl FnOnce(&mut LimitCheck<'_>)) -> Result<(), Failure> {
