@@ -94,6 +94,30 @@ pub fn prepare_volumes(prepared: &Prepared, progress: &Progress) -> Result<()> {
     command::output(prepared.add_image("records").args(programs)).map(drop)
 }
 
+/// Does the same for Velero and its plugin, with the paths of upstream's images.
+pub fn prepare_velero(prepared: &Prepared, progress: &Progress) -> Result<()> {
+    let file = |folder: &str, name: &str| {
+        let program = toolchain::program("velero", name, Build::Debug, progress)?;
+        anyhow::Ok(format!("--file={folder}/{name}={}", program.display()))
+    };
+    // The image has no other directory that its user can write to.
+    let config = json!({"User": NOT_ROOT, "Env": ["HOME=/tmp"]});
+    let mut velero = prepared.add_image("velero");
+    velero.args([file("", "velero")?, file("", "velero-restore-helper")?]);
+    command::output(velero.arg(format!("--config={config}")))?;
+
+    let name = "velero-plugin-for-aws";
+    let copy = [
+        "/bin/cp-plugin",
+        &format!("/plugins/{name}"),
+        &format!("/target/{name}"),
+    ];
+    let config = json!({"User": NOT_ROOT, "Entrypoint": copy});
+    let mut plugin = prepared.add_image(name);
+    plugin.args([file("/bin", "cp-plugin")?, file("/plugins", name)?]);
+    command::output(plugin.arg(format!("--config={config}"))).map(drop)
+}
+
 /// Adds an image with one program. The entry point begins with its path there.
 fn add(
     prepared: &Prepared,

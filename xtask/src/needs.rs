@@ -25,6 +25,8 @@ pub enum Need {
     AddOns,
     /// The image of the node plugin for volumes, and one that writes to them.
     Volumes,
+    /// Velero, and its images.
+    Velero,
     /// Cluster API's in-memory provider.
     InMemoryProvider,
     /// Cluster API's end-to-end specs.

@@ -11,8 +11,8 @@ use crate::process;
 /// VM template of the pinned Kubernetes version.
 pub const IMAGE: &str = "basalt-node";
 
-/// Number of machines of the published size that fit on a host of the default site.
-const MACHINES_PER_HOST: usize = 100;
+/// Number of machines with 8 GB of memory that fit on a host of the default site.
+const MACHINES_PER_HOST: usize = 60;
 
 /// Returns the default inventory of the simulator.
 pub async fn default(binaries: &Path) -> Result<Value> {

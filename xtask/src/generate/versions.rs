@@ -29,7 +29,7 @@ const FOLLOWERS: [&str; 7] = [
 
 /// The pins that these files name, and the text before each version. The newer Kubernetes comes
 /// first, so that both can move on by a minor version.
-const MENTIONS: [(&str, &str); 12] = [
+const MENTIONS: [(&str, &str); 14] = [
     ("kubernetes", "v"),
     ("kubernetes-previous", "v"),
     ("containerd", "containerd="),
@@ -43,6 +43,8 @@ const MENTIONS: [(&str, &str); 12] = [
     ("etcd", "v"),
     ("etcd-3.6", "v"),
     ("etcd-3.5", "v"),
+    ("velero", "velero:v"),
+    ("velero-plugin-for-aws", "for-aws:v"),
 ];
 
 /// Returns the files with the pinned versions. With `check`, a Go module that has another version

@@ -75,6 +75,7 @@ pub fn provide_needs(
             Need::Flux => _ = toolchain::flux(progress)?,
             Need::AddOns => crate::add_ons::prepare(prepared, progress)?,
             Need::Volumes => crate::add_ons::prepare_volumes(prepared, progress)?,
+            Need::Velero => crate::add_ons::prepare_velero(prepared, progress)?,
             Need::InMemoryProvider => _ = toolchain::cluster_api::in_memory_provider(progress)?,
             Need::ClusterApiSpecs => _ = toolchain::cluster_api::specs(progress)?,
             Need::Backup => {

@@ -1,13 +1,11 @@
 //! Follows `docs/tutorial.md` on `cargo xtask demo --keep`, without replacing anything.
 //!
-//! Each block of `sh` runs in the shell of the demo, and must succeed. A comment
-//! `<!-- prints: TEXT -->` after it names a text that its output must contain. The next block of
-//! `text` shows the output, and `--record` rewrites it. A block of `diff` edits `demo.yaml`.
+//! Each [step](manual::steps) runs in the shell of the demo, and must succeed. `--record` rewrites
+//! the outputs that the page shows.
 
 use std::{
     fs,
     io::Write,
-    ops::Range,
     os::unix::process::CommandExt,
     process::{Child, Command, Stdio},
     thread,
@@ -28,15 +26,6 @@ const START: [&str; 2] = [
 ];
 /// Timeout for the start of the demo, and for each block.
 const TIMEOUT: Duration = Duration::from_secs(900);
-
-/// A block of commands, and what the page shows after it.
-#[derive(Debug, PartialEq)]
-struct Step<'a> {
-    commands: String,
-    expected: Vec<&'a str>,
-    /// Position of the output in the page.
-    shown: Option<Range<usize>>,
-}
 
 /// Starts the demo, and follows the tutorial.
 pub fn run(options: &Options, progress: &Progress) -> Result<()> {
@@ -80,15 +69,12 @@ fn follow(is_recording: bool, progress: &Progress) -> Result<()> {
     let page = fs::read_to_string(&path)?;
     let mut recorded = String::new();
     let mut copied = 0;
-    for step in steps(&page).into_iter().skip(START.len()) {
+    for step in manual::steps(&page, "demo.yaml")
+        .into_iter()
+        .skip(START.len())
+    {
         let output = run_in_shell(&step.commands, progress)?;
-        for text in step.expected {
-            ensure!(
-                output.contains(text),
-                "`{}` has not printed `{text}`",
-                step.commands.trim()
-            );
-        }
+        step.check(&output)?;
         if let Some(shown) = step.shown {
             recorded += &page[copied..shown.start];
             recorded.extend(
@@ -134,35 +120,6 @@ fn run_in_shell(commands: &str, progress: &Progress) -> Result<String> {
     Ok(output)
 }
 
-fn steps(page: &str) -> Vec<Step<'_>> {
-    const FENCE: &str = "```";
-    let mut steps: Vec<Step<'_>> = Vec::new();
-    let mut position = 0;
-    for part in page.split(FENCE) {
-        let end = position + part.len();
-        position = end + FENCE.len();
-        let edit = part
-            .strip_prefix("diff\n")
-            .map(|diff| manual::edit(diff, "demo.yaml"));
-        if let Some(commands) = part.strip_prefix("sh\n").map(manual::accept_plans).or(edit) {
-            steps.push(Step {
-                commands,
-                expected: Vec::new(),
-                shown: None,
-            });
-        } else if let Some(step) = steps.last_mut() {
-            if let Some(output) = part.strip_prefix("text\n") {
-                step.shown.get_or_insert(end - output.len()..end);
-            }
-            let comments = part
-                .lines()
-                .filter_map(|line| line.strip_prefix("<!-- prints: ")?.strip_suffix(" -->"));
-            step.expected.extend(comments);
-        }
-    }
-    steps
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,19 +127,14 @@ mod tests {
     #[test]
     fn the_page_starts_the_demo_and_shows_what_each_step_must_print() {
         let page = fs::read_to_string(paths::workspace().join(PAGE)).unwrap();
-        let steps = steps(&page);
+        let steps = manual::steps(&page, "demo.yaml");
         assert_eq!([&steps[0].commands, &steps[1].commands], START);
         assert!(steps.len() > START.len());
         for step in steps[START.len()..]
             .iter()
             .filter(|step| !step.commands.starts_with("text="))
         {
-            let shown = &page[step.shown.clone().expect(&step.commands)];
             assert!(!step.expected.is_empty(), "{step:?}");
-            assert!(
-                step.expected.iter().all(|text| shown.contains(text)),
-                "{step:?}"
-            );
         }
     }
 }

@@ -273,6 +273,29 @@ const METRICS_SERVER: Module = Module {
     ..IGNITION
 };
 
+/// Velero, and the programs of the image of its plugin for S3.
+const VELERO: Module = Module {
+    folder: "velero",
+    versioned_by: "github.com/vmware-tanzu/velero",
+    stamp: Stamp::Variable("github.com/vmware-tanzu/velero/pkg/buildinfo.Version"),
+    binaries: &[
+        ("velero", "github.com/vmware-tanzu/velero/cmd/velero"),
+        (
+            "velero-restore-helper",
+            "github.com/vmware-tanzu/velero/cmd/velero-restore-helper",
+        ),
+        (
+            "velero-plugin-for-aws",
+            "github.com/vmware-tanzu/velero-plugin-for-aws/velero-plugin-for-aws",
+        ),
+        (
+            "cp-plugin",
+            "github.com/vmware-tanzu/velero-plugin-for-aws/hack/cp-plugin",
+        ),
+    ],
+    ..IGNITION
+};
+
 impl Module {
     fn source(&self) -> PathBuf {
         paths::workspace().join("e2e/toolchain").join(self.folder)
@@ -472,6 +495,7 @@ fn module(folder: &str) -> Result<&'static Module> {
             &NETWORK_POLICIES,
             &CERT_MANAGER,
             &METRICS_SERVER,
+            &VELERO,
             &runc::RUNC,
         ])
         .find(|module| module.folder == folder);

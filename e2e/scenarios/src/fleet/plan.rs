@@ -193,12 +193,12 @@ mod tests {
             .extend(&mut site)
             .unwrap();
         let hosts = site["clusters"][0]["hosts"].as_array().unwrap();
-        assert_eq!(hosts.len(), 15);
+        assert_eq!(hosts.len(), 25);
         let addresses: std::collections::BTreeSet<&str> = hosts
             .iter()
             .filter_map(|host| host["ip"].as_str())
             .collect();
-        assert_eq!(addresses.len(), 15);
+        assert_eq!(addresses.len(), 25);
         assert_eq!(site["datastores"][0]["capacityGb"], 10_000_000);
         assert_eq!(
             site["templates"][1],

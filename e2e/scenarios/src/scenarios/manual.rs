@@ -104,7 +104,7 @@ pub(super) fn vm_template() -> Result<String> {
 }
 
 /// Returns the VM template with which the manual's upgrade begins.
-fn previous_vm_template() -> Result<String> {
+pub(super) fn previous_vm_template() -> Result<String> {
     Ok(format!(
         "basalt-node-{}-20261201-093000-verified",
         versions::previous()?
@@ -191,9 +191,17 @@ async fn follow(environment: &mut Environment, shape: &Shape, progress: &Progres
             &format!("--vm-template {}", previous_vm_template()?),
         );
         shell.run(environment, &page, &script).await?;
+        let log = shell.dir.join(format!("{}.log", page.replace('/', "-")));
+        check_output(&read(&page)?, &fs::read_to_string(log)?)?;
         stage.done("");
     }
     invariants::hold(environment, shape).await
+}
+
+/// Fails unless the output of all commands of a page has what the page shows.
+pub(super) fn check_output(page: &str, output: &str) -> Result<()> {
+    let steps = xtask::manual::steps(page, "");
+    steps.iter().try_for_each(|step| step.check(output))
 }
 
 /// The shell of a user who has built a release and has access to the management cluster.

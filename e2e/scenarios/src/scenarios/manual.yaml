@@ -17,6 +17,10 @@
   skip: The commands need real nodes. The scenario in which two clusters outlast a stop runs them.
 - page: docs/logins.md
   skip: The commands need real nodes. The scenario in which two clusters outlast a stop runs them.
+- page: docs/application.md
+  skip: The commands need real nodes. The scenario "an application goes from nothing to production" runs them.
+- page: docs/volume-backups.md
+  skip: The commands need real nodes. The scenario with Velero runs them.
 - page: docs/networking.md
   skip: The command needs real nodes. The installer's scenario at a site that refuses every guess runs it.
 - page: docs/install.md

@@ -5,6 +5,7 @@
 //! contain the scenarios and their checks.
 
 mod air_gap;
+mod application;
 mod arp;
 mod bad_input;
 mod chinese_names;

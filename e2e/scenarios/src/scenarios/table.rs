@@ -4,10 +4,10 @@ use environment::cluster::BootFormat;
 use xtask::needs::Need;
 
 use super::{
-    air_gap, bad_input, chinese_names, class, clusterctl, crashes, debian_host, default_template,
-    earlier_releases, external, first_workload, flavors, gitops, guards, in_place, installer,
-    kubernetes_tests, lifecycle, lost_quorum, machine_pool, manual, mistakes, neighbours, outages,
-    outdated, qemu, recovery, remediation, rotation, rough,
+    air_gap, application, bad_input, chinese_names, class, clusterctl, crashes, debian_host,
+    default_template, earlier_releases, external, first_workload, flavors, gitops, guards,
+    in_place, installer, kubernetes_tests, lifecycle, lost_quorum, machine_pool, manual, mistakes,
+    neighbours, outages, outdated, qemu, recovery, remediation, rotation, rough,
     scenario::{Cluster, Endpoint, Kubernetes, Scenario, Variant, When},
     self_hosted, site_differences, takeover, teams, upgrade,
     upstream::{self, Spec},
@@ -978,6 +978,71 @@ pub const SCENARIOS: &[Scenario] = &[
         }],
         variants: &[Variant::sandbox(When::Soak).needing(&[Need::Volumes, Need::Backup])],
         function: one_cluster!(volumes::life::run),
+    },
+    Scenario {
+        name: "an application goes from nothing to production",
+        clusters: &[Cluster {
+            index: 50,
+            control_plane: 1,
+            workers: 1,
+            kubernetes: Kubernetes::Previous,
+            namespace: "application",
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[
+            Need::AddOns,
+            Need::Volumes,
+            Need::Backup,
+            Need::KubernetesTests,
+            Need::PreviousKubernetes,
+        ])],
+        function: one_cluster!(application::run),
+    },
+    Scenario {
+        name: "volumes: Velero restores a deleted database",
+        clusters: &[Cluster {
+            index: 55,
+            control_plane: 1,
+            workers: 1,
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::sandbox(When::Soak).needing(&[
+            Need::Registry,
+            Need::Volumes,
+            Need::Velero,
+            Need::Minio,
+        ])],
+        function: one_cluster!(volumes::backup::run),
+    },
+    Scenario {
+        name: "volumes: a site that does not detach is no dead end",
+        clusters: &[Cluster {
+            index: 69,
+            control_plane: 1,
+            workers: 2,
+            ..Cluster::CLASS
+        }],
+        variants: &[Variant::memory(When::Soak)],
+        function: one_cluster!(volumes::trials::run),
+    },
+    Scenario {
+        name: "volumes: a crowded cluster does not delay its neighbour",
+        clusters: &[
+            Cluster {
+                index: 78,
+                control_plane: 1,
+                workers: 1,
+                ..Cluster::CLASS
+            },
+            Cluster {
+                index: 79,
+                control_plane: 1,
+                workers: 1,
+                ..Cluster::CLASS
+            },
+        ],
+        variants: &[Variant::memory(When::Soak)],
+        function: all_clusters!(volumes::neighbour::run),
     },
     Scenario {
         name: "volumes: the cost of 20 and of 200 claims",

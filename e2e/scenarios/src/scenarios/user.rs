@@ -8,10 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, bail, ensure};
 use environment::{Environment, backup, cluster::Shape, process::Process, providers::BACKUP, wait};
 use tokio::process::Command;
-use xtask::progress::Progress;
+use xtask::{manual::Step, progress::Progress};
 
 use super::manual;
 
@@ -82,19 +82,27 @@ impl<'a> User<'a> {
 
     /// Runs the first block of the manual that contains a text, and returns its output.
     pub async fn follow(&self, environment: &mut Environment, text: &str) -> Result<String> {
-        self.run(environment, &self.commands(text)?).await
+        let output = self.run(environment, &self.commands(text)?).await?;
+        let page = page_with(text)?;
+        let steps = xtask::manual::steps(&page, "");
+        if let Some(step) = steps.iter().find(|step| step.commands.contains(text)) {
+            step.check(&output)?;
+        }
+        Ok(output)
+    }
+
+    /// Takes a step of a page, and checks what it prints.
+    pub async fn take(&self, environment: &mut Environment, step: &Step<'_>) -> Result<()> {
+        let commands = manual::replace(&step.commands, &self.values);
+        let with_errors = format!("set +x; exec 2>&1; {commands}");
+        step.check(&self.run(environment, &with_errors).await?)
     }
 
     /// Returns the first block of the manual that contains a text, with the user's values.
     pub fn commands(&self, text: &str) -> Result<String> {
-        let mut found = None;
-        for page in PAGES {
-            let page = manual::read(page)?;
-            found = found.or(manual::blocks(&page)
-                .find(|(_, block)| block.contains(text))
-                .map(|(_, block)| block.to_owned()));
-        }
-        let block = found.with_context(|| format!("no block of the manual contains {text}"))?;
+        let page = page_with(text)?;
+        let found = manual::blocks(&page).find(|(_, block)| block.contains(text));
+        let (_, block) = found.unwrap_or_default();
         let lines: Vec<_> = block
             .lines()
             .map(|line| {
@@ -162,4 +170,15 @@ impl<'a> User<'a> {
         );
         Ok(output)
     }
+}
+
+/// Returns the first page that has a block with a text.
+fn page_with(text: &str) -> Result<String> {
+    for page in PAGES {
+        let page = manual::read(page)?;
+        if manual::blocks(&page).any(|(_, block)| block.contains(text)) {
+            return Ok(page);
+        }
+    }
+    bail!("no block of the manual contains {text}")
 }

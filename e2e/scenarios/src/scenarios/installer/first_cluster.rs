@@ -33,7 +33,8 @@ pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
         "the page has {before_workload} commands before the workload"
     );
     // The first block has built the bundle.
-    workstation.run(&blocks[1..].concat()).await?;
+    let output = workstation.run(&blocks[1..].concat()).await?;
+    manual::check_output(&workstation.page, &output)?;
     ensure_no_processes().await?;
     ensure!(
         !workstation.private("temporary").exists(),

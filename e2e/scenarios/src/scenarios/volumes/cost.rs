@@ -1,16 +1,13 @@
-//! Measures what claims cost. Memory guests have no controller for claims, so this annotates and
-//! releases them.
+//! Measures what claims cost.
 
 use anyhow::{Context, Result, ensure};
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, steps, wait};
+use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps};
 use reqwest::Method;
 use serde_json::json;
 use xtask::progress::Progress;
 
-use super::{TIMEOUT, finish, kubectl, switch_on, wait_until_none_is_left};
+use super::{create, finish, objects::claim, printed, release_all, switch_on};
 use crate::measure;
-
-const DRIVER: &str = "dcs.infrastructure.cluster.x-k8s.io";
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     steps::create(environment, shape, progress).await?;
@@ -42,54 +39,30 @@ async fn calls_for(
     shape: &Shape,
     progress: &Progress,
 ) -> Result<u64> {
-    let run = async |command: &str| kubectl(environment, shape, command).await;
+    let kubectl = &Kubectl::new(environment, shape).await?;
     let calls = async || {
         environment.site.control("counters").await?["calls"]
             .as_u64()
             .context("no counter")
     };
-    let annotations = json!({
-        "volume.kubernetes.io/storage-provisioner": DRIVER,
-        "volume.kubernetes.io/selected-node": shape.first_worker_node(),
-    });
-    let claim = |number| {
-        json!({
-            "apiVersion": "v1",
-            "kind": "PersistentVolumeClaim",
-            "metadata": {"name": format!("data-{number}"), "annotations": annotations},
-            "spec": {"storageClassName": "dcs", "resources": {"requests": {"storage": "1Gi"}}},
-        })
-    };
-    let claims = manifests::list(&(0..count).map(claim).collect::<Vec<_>>());
+    let node = shape.first_worker_node();
+    let claims: Vec<_> = (0..count)
+        .map(|number| claim(&format!("data-{number}"), "dcs", &node))
+        .collect();
     let stage = progress.stage(format!("{count} claims"));
     let calls_before = calls().await?;
     let usage_before = measure::processes(environment)?;
-    let create = ["create", "--validate=false", "--filename=-"];
-    Kubectl::new(environment, shape)
-        .await?
-        .run(&create, Some(claims.as_bytes()))
+    create(kubectl, &claims).await?;
+    let list = "get persistentvolumes --output=name";
+    printed(kubectl, list, |volumes| volumes.lines().count() == count).await?;
+    let zones = kubectl
+        .line("get persistentvolumes --output=jsonpath={.items[0]..values}")
         .await?;
-    let volumes = wait::until_ok(TIMEOUT, async || {
-        let volumes = run("get persistentvolumes --output=name").await?;
-        ensure!(
-            volumes.lines().count() == count,
-            "only these exist: {volumes}"
-        );
-        Ok(volumes)
-    })
-    .await?;
-    let zones = run("get persistentvolumes --output=jsonpath={.items[0]..values}").await?;
     ensure!(
         zones == r#"["compute-kubernetes"]"#,
         "the zones are {zones}"
     );
-    run("delete persistentvolumeclaims --all --wait=false").await?;
-    let released = json!({"status": {"phase": "Released"}});
-    run(&format!(
-        "patch {volumes} --subresource=status --type=merge --patch={released}"
-    ))
-    .await?;
-    wait_until_none_is_left(&Kubectl::new(environment, shape).await?).await?;
+    release_all(kubectl).await?;
     let calls = calls().await? - calls_before;
     let used = measure::used_since(&usage_before, &measure::processes(environment)?);
     let used = used

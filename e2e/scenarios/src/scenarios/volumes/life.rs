@@ -10,7 +10,7 @@ use serde_json::json;
 use xtask::{fleet::Managers, progress::Progress};
 
 use super::{
-    TIMEOUT, finish, kubectl,
+    TIMEOUT, finish, kubectl, printed,
     records::{Records, claim},
     switch_on,
 };
@@ -26,6 +26,7 @@ enum Case {
     Drain,
     KilledPlugin,
     WrongClaim,
+    FewSlots,
     Expansion,
     Move,
     Restore,
@@ -35,10 +36,11 @@ enum Case {
     DeadWorker,
 }
 
-const CASES: [Case; 9] = [
+const CASES: [Case; 10] = [
     Case::Drain,
     Case::KilledPlugin,
     Case::WrongClaim,
+    Case::FewSlots,
     Case::Expansion,
     Case::Move,
     Case::Restore,
@@ -63,6 +65,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
             Case::Drain => drain(environment, shape, &mut records).await?,
             Case::KilledPlugin => kill_plugin(environment, shape, &mut records).await?,
             Case::WrongClaim => claim_too_much(environment, shape, progress).await?,
+            Case::FewSlots => announce_few_slots(environment, shape, &records.node).await?,
             Case::Expansion => {
                 records
                     .expand(&Kubectl::new(environment, shape).await?, "xfs")
@@ -165,6 +168,18 @@ async fn claim_too_much(
         .map(drop)
 }
 
+/// The scheduler learns the number that the provider writes for a machine with many disks.
+async fn announce_few_slots(environment: &Environment, shape: &Shape, node: &str) -> Result<()> {
+    let kubectl = &Kubectl::new(environment, shape).await?;
+    steps::run_on(environment, shape, node, "echo 5 > /etc/volume-slots").await?;
+    let restart = "delete pods --namespace=kube-system --selector=k8s-app=basalt-dcs-node";
+    kubectl.line(restart).await?;
+    let limit = format!("get csinode {node} --output=jsonpath={{..allocatable.count}}");
+    printed(kubectl, &limit, |count| count == "5")
+        .await
+        .map(drop)
+}
+
 async fn drain_after_move(
     environment: &mut Environment,
     user: &User<'_>,
@@ -212,7 +227,7 @@ async fn restore(
     Ok(())
 }
 
-async fn set_hot_unplug(environment: &Environment, is_possible: bool) -> Result<()> {
+pub(super) async fn set_hot_unplug(environment: &Environment, is_possible: bool) -> Result<()> {
     environment
         .site
         .request(

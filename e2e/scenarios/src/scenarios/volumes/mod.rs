@@ -1,15 +1,19 @@
 //! Volumes for pods.
 
+pub mod backup;
 pub mod cost;
 pub mod life;
+pub mod neighbour;
+mod objects;
 pub mod records;
 pub mod suite;
+pub mod trials;
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps, wait};
-use serde_json::json;
+use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, steps, wait};
+use serde_json::{Value, json};
 use xtask::progress::Progress;
 
 use self::records::Records;
@@ -45,17 +49,53 @@ async fn kubectl(environment: &Environment, shape: &Shape, command: &str) -> Res
     Kubectl::new(environment, shape).await?.line(command).await
 }
 
-async fn wait_until_none_is_left(kubectl: &Kubectl<'_>) -> Result<()> {
+async fn create(kubectl: &Kubectl<'_>, objects: &[Value]) -> Result<()> {
+    let create = ["create", "--validate=false", "--filename=-"];
+    let list = manifests::list(objects);
+    kubectl.run(&create, Some(list.as_bytes())).await.map(drop)
+}
+
+/// Waits until the output of kubectl is as expected, and returns it.
+async fn printed(
+    kubectl: &Kubectl<'_>,
+    command: &str,
+    is_expected: impl Fn(&str) -> bool,
+) -> Result<String> {
     wait::until_ok(TIMEOUT, async || {
-        let left = kubectl.line("get persistentvolumes --output=name").await?;
-        ensure!(left.is_empty(), "these remain: {left}");
-        Ok(())
+        let output = kubectl.line(command).await?;
+        ensure!(
+            is_expected(&output),
+            "kubectl {command} prints {output:.2000}"
+        );
+        Ok(output)
     })
     .await
 }
 
+/// Deletes all claims of memory guests, and releases their volumes as Kubernetes would.
+async fn release_all(kubectl: &Kubectl<'_>) -> Result<()> {
+    let volumes = kubectl.line("get persistentvolumes --output=name").await?;
+    let released = json!({"status": {"phase": "Released"}});
+    for command in [
+        "delete persistentvolumeclaims,volumeattachments --all --wait=false".to_owned(),
+        format!("patch {volumes} --subresource=status --type=merge --patch={released}"),
+    ] {
+        kubectl.line(&command).await?;
+    }
+    wait_until_none_is_left(kubectl).await
+}
+
+async fn wait_until_none_is_left(kubectl: &Kubectl<'_>) -> Result<()> {
+    let list = "get persistentvolumes --output=name";
+    printed(kubectl, list, str::is_empty).await.map(drop)
+}
+
 /// The deletion of the cluster fails if a volume remains at the site.
-async fn finish(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
+pub async fn finish(
+    environment: &mut Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
     wait_until_none_is_left(&Kubectl::new(environment, shape).await?).await?;
     invariants::hold(environment, shape).await?;
     steps::delete(environment, shape, progress).await
