@@ -64,7 +64,7 @@ pub enum Command {
     Rescue(Rescue),
     /// Bring the images and the node image of a later bundle to the site
     ///
-    /// No cluster changes. Afterwards, `clusterctl upgrade` finds the providers of this bundle.
+    /// No cluster changes. Afterwards, `up` upgrades the providers to those of this bundle.
     Import(Target),
     /// Delete a finished or half-finished installation, with its VMs and all their data
     ///

@@ -19,7 +19,7 @@
         interface:
           type: string
           pattern: '^[-.\w]{1,15}$'
-          description: NIC on which they serve it, such as eth1. Without it, that is the NIC with the address of the node.
+          description: NIC on which the control plane machines serve the virtual address, such as eth1. By default, they use the NIC with the address of the node.
       x-kubernetes-validations:
       - rule: isIP(self.host) || self.host.matches('^([a-z0-9][-a-z0-9]*[.])*[a-z]([-a-z0-9]*[a-z0-9])?$')
         message: host must be an IP address or a DNS name in lower case, without a scheme or port
