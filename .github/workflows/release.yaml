@@ -49,14 +49,9 @@ jobs:
         REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
       run: |
         skopeo login --username "$REGISTRY_USER" --password-stdin "${REGISTRY%%/*}" <<< "$REGISTRY_PASSWORD"
-        for image in target/releases/images/*/; do
-            name=$(basename "$image")
-            # The second tag keeps the image in the registry if a later build takes the first.
-            digest=$(skopeo inspect --raw "oci:${image%/}" | sha256sum)
-            for tag in "v${name##*-v}" "digest-${digest%% *}"; do
-                skopeo copy --all --preserve-digests "oci:${image%/}" "docker://$REGISTRY/${name%-v*}:$tag"
-            done
-        done
+        basalt=target/releases/kubectl-basalt-linux-amd64
+        "$basalt" images save --release target/releases --registry "$REGISTRY" --archive "$RUNNER_TEMP/images.tar"
+        "$basalt" images push "$RUNNER_TEMP/images.tar"
     - name: Publish the files and the book
       env:
         GH_TOKEN: ${{ github.token }}
