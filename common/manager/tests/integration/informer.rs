@@ -4,7 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
-use manager::{Informer, ObjectKey, random::SystemRandom};
+use manager::{
+    Informer, ObjectKey,
+    informer::{Admission, CacheVersions},
+    random::SystemRandom,
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -28,8 +32,11 @@ impl Drop for Cache {
 
 impl Cache {
     fn start() -> (Self, Stub) {
+        Self::of(Informer::default())
+    }
+
+    fn of(informer: Informer<ConfigMap>) -> (Self, Stub) {
         let (client, stub) = stub();
-        let informer = Informer::<ConfigMap>::default();
         let stop = CancellationToken::new();
         let changes: Arc<Mutex<Vec<_>>> = Arc::default();
         let recorded = Arc::clone(&changes);
@@ -91,6 +98,31 @@ impl Cache {
 fn page(objects: &[Value], version: u64, more: &str) -> Value {
     json!({"kind": "ConfigMapList", "apiVersion": "v1", "items": objects,
         "metadata": {"resourceVersion": version.to_string(), "continue": more}})
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_filter_bounds_the_cache_in_lists_and_watches() {
+    let filter = |map: &mut ConfigMap, cached| match map.name_any().as_str() {
+        "foreign" => Admission::Ignore,
+        _ if cached < 2 => Admission::Keep,
+        _ => Admission::OverLimit,
+    };
+    let (cache, mut stub) = Cache::of(Informer::default().filtered(filter));
+    let over_limit = || cache.informer.over_limit().map(|key| key.name);
+    let listed = ["foreign", "a", "b", "c"].map(|name| object(name, 1));
+    let _first_watch = stub.next().await.list(&listed, 5);
+    assert_eq!(cache.changes().await, ["a ->1", "b ->1"]);
+    assert_eq!(over_limit().as_deref(), Some("c"));
+
+    cache.informer.relist();
+    let watch = stub.next().await.list(&listed[..3], 6);
+    assert!(cache.changes().await.is_empty() && over_limit().is_none());
+    for (name, version) in [("a", 7), ("foreign", 8), ("d", 9), ("e", 10)] {
+        watch.event("MODIFIED", &object(name, version));
+    }
+    assert_eq!(cache.changes().await, ["a 1>7", "d ->-"]);
+    assert_eq!(over_limit().as_deref(), Some("d"));
+    assert_eq!(cache.names(), ["a", "b"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -151,13 +151,12 @@ impl<'a> Facts<'a, '_> {
         // Any claim can name a volume, but only a bound one has a capacity.
         let present = Some(claim.status.capacity.gb()).filter(|size| *size > 0)?;
         let requested = claim.spec.resources.requests.gb();
-        let capacity = bound.spec.capacity.gb();
-        if present < capacity && claim.status.allocated_resources.gb() != capacity {
-            return Some(Next::Write(Write::ExpandOnNode(claim, capacity)));
-        }
         let Some(volume) = self.inventory.volumes.get(bound.handle()) else {
             return Some(missing(bound));
         };
+        if claim.has_not_learned(volume.size_gib) && self.obstacle(volume).is_none() {
+            return Some(Next::Write(Write::ExpandOnNode(claim, volume.size_gib)));
+        }
         (requested > volume.size_gib && requested > present).then(|| {
             self.obstacle(volume)
                 .or_else(|| self.index.holder(volume).and_then(wait_for_ending))
@@ -173,7 +172,9 @@ impl<'a> Facts<'a, '_> {
         let volume = self.inventory.volumes.get(bound.handle())?;
         let has_grown =
             volume.size_gib > bound.spec.capacity.gb() && self.obstacle(volume).is_none();
-        if has_grown {
+        // Whoever sees the new capacity expects the claim to show the expansion.
+        let claim = self.index.claim_of(bound);
+        if has_grown && !claim.is_some_and(|claim| claim.has_not_learned(volume.size_gib)) {
             return Some(Next::Write(Write::SetCapacity(volume.size_gib)));
         }
         self.make_room(volume, subject)

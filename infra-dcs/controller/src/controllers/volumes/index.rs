@@ -7,7 +7,7 @@ use dcs_proto::v1::Volume;
 
 use super::{
     inventory::{Inventory, Node},
-    objects::{Objects, PersistentVolume, Subject},
+    objects::{Claim, Objects, PersistentVolume, Subject},
     work::Work,
 };
 
@@ -19,6 +19,8 @@ pub(super) struct Index<'a> {
     nodes: BTreeMap<&'a str, &'a Node>,
     nodes_by_vm: BTreeMap<&'a str, &'a Node>,
     volumes_by_name: BTreeMap<&'a str, &'a Volume>,
+    /// The bound claims, by the name of their `PersistentVolume`.
+    claims: BTreeMap<&'a str, &'a Claim>,
     /// By handle, the name of a `PersistentVolume` that is not given up.
     keepers: BTreeMap<&'a str, &'a str>,
     /// The names of the `PersistentVolume`s that have an attachment.
@@ -44,6 +46,11 @@ impl<'a> Index<'a> {
             volumes_by_name: inventory.by_name(),
             ..Self::default()
         };
+        for claim in &objects.claims {
+            if claim.status.capacity.gb() > 0 {
+                index.claims.insert(&claim.spec.volume_name, claim);
+            }
+        }
         for (name, bound) in &objects.volumes {
             if !bound.is_given_up() {
                 index.keepers.entry(bound.handle()).or_insert(name);
@@ -81,6 +88,10 @@ impl<'a> Index<'a> {
     /// Returns the name of a `PersistentVolume` for which a volume must be kept.
     pub fn keeper(&self, volume: &Volume) -> Option<&'a str> {
         self.keepers.get(volume.serial.as_str()).copied()
+    }
+
+    pub fn claim_of(&self, bound: &PersistentVolume) -> Option<&'a Claim> {
+        self.claims.get(Subject::Volume(bound).name()).copied()
     }
 
     pub fn has_attachment(&self, bound: &PersistentVolume) -> bool {

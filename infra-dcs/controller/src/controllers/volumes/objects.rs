@@ -205,6 +205,12 @@ impl Claim {
             && self.spec.data_source_ref.as_ref().is_none_or(is_built_in)
     }
 
+    /// Returns whether the volume of a bound claim has grown to a size that its status lacks.
+    pub fn has_not_learned(&self, size_gb: u64) -> bool {
+        (1..size_gb).contains(&self.status.capacity.gb())
+            && self.status.allocated_resources.gb() != size_gb
+    }
+
     pub fn class_name(&self) -> &str {
         self.annotation(CLASS)
             .unwrap_or(&self.spec.storage_class_name)

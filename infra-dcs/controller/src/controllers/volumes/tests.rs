@@ -165,6 +165,27 @@ fn expands_no_volume_of_a_vm_that_is_being_deleted(#[case] handle: &str, #[case]
     assert!(found.starts_with(expected), "{found}");
 }
 
+#[rstest]
+#[case("", "Some(Write(ExpandOnNode")]
+#[case("4Gi", "Some(Write(SetCapacity(4")]
+fn a_claim_shows_its_expansion_before_its_persistent_volume(
+    #[case] allocated: &str,
+    #[case] expected: &str,
+) {
+    let bound = json!({
+        "metadata": {"name": "0"},
+        "spec": {"capacity": {"storage": "3Gi"}},
+        "status": {"phase": "Bound"},
+    });
+    let mut objects = with_volumes(&json!([bound]));
+    let status =
+        json!({"capacity": {"storage": "3Gi"}, "allocatedResources": {"storage": allocated}});
+    let claim = json!({"spec": {"volumeName": "0"}, "status": status});
+    objects.claims.push(merged(claim, &Value::Null));
+    let found = decision(&objects, &Value::Null);
+    assert!(found.starts_with(expected), "{found}");
+}
+
 #[test]
 fn two_persistent_volumes_do_not_share_a_volume_between_nodes() {
     let own = json!({"spec": {"csi": {"volumeHandle": "own"}}});
