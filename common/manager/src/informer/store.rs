@@ -10,8 +10,8 @@ use kube::{Resource, ResourceExt};
 use super::deduplicate;
 use crate::ObjectKey;
 
-/// A change of an object, as subscribers receive it. The first object for which a filter has no room
-/// has neither state.
+/// A change of an object, as subscribers receive it. The first object for which a filter has no
+/// room has neither state.
 #[derive(Clone, Debug)]
 pub struct Change<K> {
     /// Key of the object.

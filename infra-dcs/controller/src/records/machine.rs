@@ -278,7 +278,8 @@ impl Work {
             Self::PowerOff => "stopping the VM",
             Self::Reset => "restarting the VM with its boot medium",
             Self::DetachVolume => {
-                "detaching a volume; until then the stopped VM is kept, because its deletion would delete the volume"
+                "detaching a volume; until then the stopped VM is kept, because its deletion \
+                 would delete the volume"
             }
             Self::Delete => "deleting the VM",
         }

@@ -21,7 +21,7 @@ use super::{
 const KUBELET_REPORT: Duration = Duration::from_secs(30);
 /// Calls after which an attachment ends although its VM still has the volume.
 const DETACH_ATTEMPTS: u32 = 3;
-/// Time after which it ends in any case. A Node with all its volumes needs about half of that.
+/// Time after which it ends in any case.
 const DETACH_TIME: Duration = Duration::from_secs(180);
 pub(super) const BUS: &str = "VIRTIO";
 
@@ -244,8 +244,8 @@ impl<'a> Facts<'a, '_> {
         })
     }
 
-    /// However the site fails to detach, the attachment ends. Core Cluster API would otherwise never
-    /// stop the VM, and no pod could use the volume even there. It still moves only when it is free.
+    /// However the site fails to detach, the attachment ends. Core Cluster API would otherwise
+    /// never stop the VM, and no pod could use the volume even there. It moves only when free.
     fn detach(&self, attachment: &'a Attachment) -> Option<Next<'a>> {
         let subject = Subject::Attachment(attachment);
         let end = release(subject)?;

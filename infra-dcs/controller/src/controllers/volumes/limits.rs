@@ -144,9 +144,9 @@ pub(super) fn describe<K: Resource<DynamicType = ()>>(
     let largest = namespaces.into_iter().max_by_key(|(_, count)| *count);
     let largest = largest.map(|(name, _)| format!("; namespace {name} has the most"));
     format!(
-        "{} {ignored} and maybe others are ignored, because the driver reads only {MAX_OBJECTS} {} with \
-         {MAX_KIB} KiB of settings each{}. Delete those that are not needed; this report then ends within \
-         two minutes",
+        "{} {ignored} and maybe others are ignored, because the driver reads only {MAX_OBJECTS} {} \
+         with {MAX_KIB} KiB of settings each{}. Delete those that are not needed; this report then \
+         ends within two minutes",
         K::kind(&()),
         K::plural(&()),
         largest.unwrap_or_default(),
