@@ -91,7 +91,8 @@ impl Site {
                 }
                 "DetachVolume"
             }
-            Operation::GrowDisk { .. } => "GrowDisk",
+            // A system disk that does not grow needs a person, and has a scenario of its own.
+            Operation::GrowDisk { volume, .. } if state.volumes.contains_key(volume) => "GrowDisk",
             Operation::DeleteVolume(_) => "DeleteVolume",
             _ => return false,
         };
