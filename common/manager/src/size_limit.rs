@@ -41,14 +41,23 @@ pub(crate) fn limited(body: Box<DynBody>, is_watch: bool) -> Box<DynBody> {
     })))
 }
 
-/// Lists objects page by page, and keeps only what `select` returns for each. Other tasks run
-/// between the pages.
+/// Lists objects, and keeps only what `select` returns for each.
 pub async fn list<K: Clone + Debug + DeserializeOwned, T>(
     api: &Api<K>,
-    mut parameters: ListParams,
+    parameters: ListParams,
     mut select: impl FnMut(K) -> Option<T>,
 ) -> kube::Result<Vec<T>> {
     let mut selected = Vec::new();
+    for_each(api, parameters, |object| selected.extend(select(object))).await?;
+    Ok(selected)
+}
+
+/// Visits objects page by page. Other tasks run between the pages.
+pub async fn for_each<K: Clone + Debug + DeserializeOwned>(
+    api: &Api<K>,
+    mut parameters: ListParams,
+    mut visit: impl FnMut(K),
+) -> kube::Result<()> {
     let mut page_size = PAGE_SIZE;
     loop {
         parameters.limit = Some(page_size);
@@ -59,10 +68,10 @@ pub async fn list<K: Clone + Debug + DeserializeOwned, T>(
             }
             page => page?,
         };
-        selected.extend(page.items.into_iter().filter_map(&mut select));
+        page.items.into_iter().for_each(&mut visit);
         parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
         if parameters.continue_token.is_none() {
-            return Ok(selected);
+            return Ok(());
         }
     }
 }

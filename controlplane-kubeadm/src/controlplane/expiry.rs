@@ -331,22 +331,13 @@ impl ControlPlaneReconciler {
         let of_kubelets = ListParams::default()
             .fields("spec.signerName=kubernetes.io/kube-apiserver-client-kubelet");
         let requests = Api::all(client.client().clone());
-        let mut renewals: BTreeMap<_, _> = servers
-            .iter()
-            .map(|server| (server.node.as_str(), Renewal::default()))
-            .collect();
-        let count = |request: CertificateSigningRequest| {
-            let user = request.spec.username.as_deref()?;
-            let renewal = renewals.get_mut(user.strip_prefix("system:node:")?)?;
-            renewal.add(&request, now);
-            None::<()>
-        };
-        let listing = timeout_at(deadline, size_limit::list(&requests, of_kubelets, count));
+        let mut renewals = Renewals::of(servers.iter().map(|server| server.node.as_str()));
+        let add = |request| renewals.add(&request, now);
+        let listing = timeout_at(deadline, size_limit::for_each(&requests, of_kubelets, add));
         let (mut found, listed) =
             future::join(read_serving(&servers, ask, authority, deadline), listing).await;
-        if let Ok(Ok(_)) = listed {
-            let stuck = renewals.iter().filter(|(_, renewal)| renewal.is_stuck());
-            found.extend(stuck.map(|(node, _)| Certificate {
+        if let Ok(Ok(())) = listed {
+            found.extend(renewals.stuck().map(|node| Certificate {
                 kind: CertificateKind::KubeletClient,
                 holder: format!("Node {node}"),
                 validity: None,
@@ -468,17 +459,33 @@ struct Renewal {
     is_signed: bool,
 }
 
-impl Renewal {
-    fn add(&mut self, request: &CertificateSigningRequest, now: Timestamp) {
-        let created = request.creation_timestamp();
-        self.is_overdue |= created.is_some_and(|time| now.duration_since(time.0) > SIGNING);
-        let status = request.status.as_ref();
-        self.is_signed |= status.is_some_and(|status| status.certificate.is_some());
+/// The renewals by the names of their Nodes.
+struct Renewals<'a>(BTreeMap<&'a str, Renewal>);
+
+impl<'a> Renewals<'a> {
+    fn of(nodes: impl IntoIterator<Item = &'a str>) -> Self {
+        let unknown = nodes.into_iter().map(|node| (node, Renewal::default()));
+        Self(unknown.collect())
     }
 
-    /// A kubelet asks again and again until one of its requests is signed.
-    fn is_stuck(&self) -> bool {
-        self.is_overdue && !self.is_signed
+    fn add(&mut self, request: &CertificateSigningRequest, now: Timestamp) {
+        let user = request.spec.username.as_deref().unwrap_or_default();
+        let node = user.strip_prefix("system:node:");
+        let Some(renewal) = node.and_then(|node| self.0.get_mut(node)) else {
+            return;
+        };
+        let created = request.creation_timestamp();
+        renewal.is_overdue |= created.is_some_and(|time| now.duration_since(time.0) > SIGNING);
+        let status = request.status.as_ref();
+        renewal.is_signed |= status.is_some_and(|status| status.certificate.is_some());
+    }
+
+    /// Returns the Nodes that still wait. A kubelet asks again until one of its requests is signed.
+    fn stuck(&self) -> impl Iterator<Item = &'a str> {
+        self.0
+            .iter()
+            .filter(|(_, renewal)| renewal.is_overdue && !renewal.is_signed)
+            .map(|(node, _)| *node)
     }
 }
 
@@ -523,15 +530,17 @@ mod tests {
             serde_json::json!({"certificate": "YQ=="}),
         ]
         .map(request);
-        let is_reported = |count, age| {
-            let mut renewal = Renewal::default();
+        let reported = |count, age| {
+            let mut renewals = Renewals::of(["n", "other"]);
             for request in &requests[..count] {
-                renewal.add(request, Timestamp::UNIX_EPOCH + age);
+                renewals.add(request, Timestamp::UNIX_EPOCH + age);
             }
-            renewal.is_stuck()
+            renewals.stuck().collect::<Vec<_>>()
         };
-        assert!(is_reported(1, DAY));
-        assert!(!is_reported(1, SIGNING) && !is_reported(2, DAY) && !is_reported(0, DAY));
+        assert_eq!(reported(1, DAY), ["n"]);
+        for (count, age) in [(1, SIGNING), (2, DAY), (0, DAY)] {
+            assert!(reported(count, age).is_empty(), "{count} after {age}");
+        }
     }
 
     #[test]

@@ -15,8 +15,7 @@ use kubeadm::{
     api::spec::{ClusterConfiguration, ImageMeta, InitConfiguration},
     config::{self, ClusterFacts, KubeadmApiVersion},
 };
-use manager::size_limit;
-use manager::workload::WorkloadClient;
+use manager::{size_limit, workload::WorkloadClient};
 use serde_json::{Map, Value, json};
 
 use super::{Error, KUBE_SYSTEM};

@@ -73,13 +73,14 @@ impl Server {
         let mut pods = BTreeMap::from_iter(nodes);
         let running = ListParams::default().fields("spec.hostNetwork=true,status.phase=Running");
         let assign = |pod: Pod| {
-            let found = pods.get_mut(pod.spec.as_ref()?.node_name.as_ref()?)?;
-            if pod.metadata.deletion_timestamp.is_none() {
+            let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
+            if let Some(found) = node.and_then(|node| pods.get_mut(node))
+                && pod.metadata.deletion_timestamp.is_none()
+            {
                 *found = Some(ObjectKey::of(&pod));
             }
-            None::<()>
         };
-        size_limit::list(&Api::all(client.client().clone()), running, assign).await?;
+        size_limit::for_each(&Api::all(client.client().clone()), running, assign).await?;
         Ok(pods
             .into_iter()
             .map(|(node, pod)| Self {

@@ -8,8 +8,7 @@ use kube::{
     Api, Client, ResourceExt,
     api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams},
 };
-use manager::size_limit;
-use manager::{ReconcileError, fault, secrets::text};
+use manager::{ReconcileError, fault, secrets::text, size_limit};
 use operations::rotation::{Credential, Stage};
 use serde_json::{Value, json};
 

@@ -5,8 +5,7 @@ use jiff::Timestamp;
 use k8s_openapi::{ByteString, api::core::v1::ConfigMap};
 use kube::{Api, Client, ResourceExt, api::ListParams};
 use kubeadm::kubeconfig;
-use manager::size_limit;
-use manager::{ReconcileError, fault, secrets::text};
+use manager::{ReconcileError, fault, secrets::text, size_limit};
 use operations::rotation::{Credential, Stage};
 
 use super::{
