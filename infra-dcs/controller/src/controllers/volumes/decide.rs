@@ -104,8 +104,9 @@ impl<'a> Facts<'a, '_> {
         })
     }
 
-    /// Returns whether a volume was never used, and its claim is deleted. Without a class, it gets
-    /// no `PersistentVolume` whose policy could decide.
+    /// Returns whether the claim of a volume was deleted before it was bound. Without a class, the
+    /// volume gets no `PersistentVolume` whose policy could decide. No pod can have written to it,
+    /// unless the cluster was restored from a snapshot in which the claim still waited.
     fn is_abandoned(&self, claim: &Claim, volume: &Volume) -> bool {
         Subject::Claim(claim).is_deleting()
             && claim.spec.volume_name.is_empty()

@@ -145,8 +145,8 @@ pub(super) fn describe<K: Resource<DynamicType = ()>>(
     let largest = largest.map(|(name, _)| format!("; namespace {name} has the most"));
     format!(
         "{} {ignored} and maybe others are ignored, because the driver reads only {MAX_OBJECTS} {} \
-         with {MAX_KIB} KiB of settings each{}. Delete those that are not needed; this report then \
-         ends within two minutes",
+         with {MAX_KIB} KiB of settings each{}. This report ends two minutes after enough of them \
+         are deleted. Deleting a claim or a PersistentVolume can delete its data",
         K::kind(&()),
         K::plural(&()),
         largest.unwrap_or_default(),
