@@ -6,7 +6,7 @@ use cluster_api::{
 };
 use kube::ResourceExt;
 use kubeadm::api::v1beta2;
-use manager::{Informer, Manager, ObjectKey, rechecks::has_new_spec};
+use manager::{Informer, Manager, ObjectKey};
 
 use super::{
     ConfigReconciler, Settings,
@@ -153,13 +153,13 @@ fn map_cluster_to_configs(
             cluster.is_infrastructure_provisioned(),
             cluster_api::conditions::is_true(cluster.conditions(), "ControlPlaneInitialized"),
             cluster.is_control_plane_initialized(),
-            cluster.spec.control_plane_endpoint.clone(),
+            cluster.metadata.generation,
         )
     };
     let Some(cluster) = new else {
         return Vec::new();
     };
-    if old.is_some_and(|old| facts(old) == facts(cluster) && !has_new_spec(old, cluster)) {
+    if old.is_some_and(|old| facts(old) == facts(cluster)) {
         return Vec::new();
     }
     let key = ObjectKey::of(cluster).to_string();

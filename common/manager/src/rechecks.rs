@@ -1,7 +1,7 @@
 //! Schedules the reads of objects that are not watched, such as the Secrets of a cluster.
 //!
-//! They are read when their owner is first reconciled, when its Cluster is unpaused or its spec
-//! changes, and otherwise at an interval.
+//! They are read when their owner is first reconciled, after a pause of its Cluster, and
+//! otherwise at an interval. Tools that move or restore these objects pause the Cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,8 +25,8 @@ pub struct Rechecks {
     random: Arc<dyn Random>,
     sync_period: Duration,
     checks: Arc<BoundedCache<ObjectKey, Check>>,
-    /// Number of changes of each Cluster, by UID.
-    changes: Arc<BoundedCache<String, u64>>,
+    /// Number of pauses and resumptions of each Cluster, by UID.
+    pauses: Arc<BoundedCache<String, u64>>,
 }
 
 #[derive(Clone)]
@@ -43,11 +43,11 @@ struct Check {
 struct Subject {
     owner_uid: Option<String>,
     cluster_uid: String,
-    cluster_changes: u64,
+    cluster_pauses: u64,
 }
 
 impl Rechecks {
-    /// Follows the changes of Clusters. Create it before controllers watch them, so that a
+    /// Follows the pauses of Clusters. Create it before controllers watch them, so that a
     /// reconcile finds its check due.
     pub(crate) fn new(
         clusters: &Informer<Cluster>,
@@ -55,10 +55,10 @@ impl Rechecks {
         random: Arc<dyn Random>,
         sync_period: Duration,
     ) -> Self {
-        let changes = Arc::new(BoundedCache::new(MAX_OBJECTS));
-        let counted = Arc::clone(&changes);
+        let pauses = Arc::new(BoundedCache::new(MAX_OBJECTS));
+        let counted = Arc::clone(&pauses);
         clusters.subscribe(move |change| match (&change.old, &change.new) {
-            (Some(old), Some(new)) if has_new_spec(old, new) => {
+            (Some(old), Some(new)) if may_have_paused(old, new) => {
                 let uid = new.uid().unwrap_or_default();
                 counted.insert(uid.clone(), counted.get(&uid).unwrap_or_default() + 1);
             }
@@ -70,7 +70,7 @@ impl Rechecks {
             random,
             sync_period,
             checks: Arc::new(BoundedCache::new(MAX_OBJECTS)),
-            changes,
+            pauses,
         }
     }
 
@@ -78,11 +78,11 @@ impl Rechecks {
     pub fn take_due<K: Resource>(&self, owner: &K, cluster: &Cluster, interval: Duration) -> bool {
         let key = ObjectKey::of(owner);
         let uid = cluster.uid().unwrap_or_default();
-        let changes = self.changes.get(&uid).unwrap_or_default();
+        let pauses = self.pauses.get(&uid).unwrap_or_default();
         let subject = Subject {
             owner_uid: owner.meta().uid.clone(),
             cluster_uid: uid,
-            cluster_changes: changes,
+            cluster_pauses: pauses,
         };
         if self
             .checks
@@ -120,12 +120,11 @@ impl Rechecks {
     }
 }
 
-/// Whether the spec of a Cluster was changed. The endpoint that core Cluster API sets in a new one
-/// does not count.
-pub fn has_new_spec(old: &Cluster, new: &Cluster) -> bool {
-    let has_endpoint = old.spec.control_plane_endpoint.address().is_some();
-    old.spec.paused != new.spec.paused
-        || has_endpoint && old.metadata.generation != new.metadata.generation
+/// Whether a Cluster may have been paused or resumed between two of its versions. After a broken
+/// watch, only the generation shows that versions are missing.
+pub fn may_have_paused(old: &Cluster, new: &Cluster) -> bool {
+    let generation = |cluster: &Cluster| cluster.metadata.generation.unwrap_or_default();
+    old.spec.paused != new.spec.paused || generation(new) > generation(old) + 1
 }
 
 #[cfg(test)]
@@ -176,15 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn counts_all_changes_of_the_spec_but_the_first_endpoint() {
-        let endpoint = json!({"controlPlaneEndpoint": {"host": "h", "port": 1}});
-        let new = cluster("a", 1, &json!({}));
-        let served = cluster("a", 2, &endpoint);
-        assert!(!has_new_spec(&new, &served) && !has_new_spec(&served, &served));
-        assert!(has_new_spec(&served, &cluster("a", 3, &endpoint)));
-        assert!(has_new_spec(
-            &cluster("a", 1, &json!({"paused": true})),
-            &cluster("a", 2, &json!({}))
-        ));
+    fn only_a_seen_or_a_possible_pause_makes_a_check_due() {
+        let first = cluster("a", 1, &json!({}));
+        let edited = json!({"controlPlaneEndpoint": {"host": "h", "port": 1}});
+        let paused = cluster("a", 2, &json!({"paused": true}));
+        assert!(!may_have_paused(&first, &cluster("a", 2, &edited)));
+        assert!(may_have_paused(&first, &cluster("a", 3, &json!({}))));
+        assert!(may_have_paused(&first, &paused));
+        assert!(may_have_paused(&paused, &cluster("a", 3, &json!({}))));
     }
 }

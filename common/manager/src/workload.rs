@@ -333,10 +333,15 @@ impl WorkloadClusters {
             .collect()
     }
 
-    /// Removes the connection and the cached kubeconfig of a deleted cluster.
-    pub fn forget(&self, cluster: &ObjectKey) {
+    /// Removes the connection of a cluster, so that the next use opens another.
+    pub fn disconnect(&self, cluster: &ObjectKey) {
         self.entries.lock().remove(cluster);
         self.metrics.record_probe(cluster, None);
+    }
+
+    /// Removes the connection and the cached kubeconfig of a deleted cluster.
+    pub fn forget(&self, cluster: &ObjectKey) {
+        self.disconnect(cluster);
         self.secrets
             .remove(&cluster.with_name(format!("{}-kubeconfig", cluster.name)));
     }

@@ -313,6 +313,11 @@ pub struct RemediationLimits {
 }
 
 impl Facts {
+    /// Whether a Machine can be deleted without getting a successor.
+    pub fn has_spare_machine(&self) -> bool {
+        self.machines.len() > self.replicas
+    }
+
     /// Returns the Node of a Machine, if it is known.
     pub fn node_of(&self, machine: &MachineFact) -> Option<&NodeFact> {
         let name = machine.node.as_ref()?;

@@ -437,7 +437,9 @@ impl ControlPlaneReconciler {
             Step::Delete { machine, rollout } => {
                 if *rollout {
                     // Do not delete a Machine whose successor cannot be created.
-                    self.read_template(observed).await?;
+                    if !report.facts.has_spare_machine() {
+                        self.read_template(observed).await?;
+                    }
                     self.update_kubeadm_config(observed, inspection).await?;
                 }
                 if let Some(machine) = observed.machine(machine) {
@@ -472,7 +474,7 @@ impl ControlPlaneReconciler {
     /// lost its etcd member, where requests hang.
     fn expect_outage(&self, key: &ObjectKey, observed: &ManagementState) {
         self.disconnect(key);
-        self.workload.forget(&ObjectKey::of(&*observed.cluster));
+        self.workload.disconnect(&ObjectKey::of(&*observed.cluster));
         let mut retained = self.retained.lock();
         retained.entry(key.clone()).or_default().member_removed_at = Some(self.clock.monotonic());
     }

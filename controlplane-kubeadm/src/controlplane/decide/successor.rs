@@ -41,8 +41,7 @@ fn of_step(facts: &Facts, step: &Step) -> Option<Need> {
         Step::Remediate { record, .. } => &record.machine,
         _ => return None,
     };
-    let is_needed =
-        facts.machines.len() <= facts.replicas && facts.machine(leaving)?.node.is_some();
+    let is_needed = !facts.has_spare_machine() && facts.machine(leaving)?.node.is_some();
     is_needed.then(|| Need::Everything {
         leaving: leaving.clone(),
     })

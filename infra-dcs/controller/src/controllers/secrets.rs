@@ -16,7 +16,7 @@ use manager::{
     bounded_cache::{BoundedCache, MAX_OBJECTS},
     clock::Clock,
     fault,
-    rechecks::{HOURLY, Rechecks, has_new_spec},
+    rechecks::{HOURLY, Rechecks, may_have_paused},
     secrets::SecretCache,
 };
 use serde_json::{Value, json};
@@ -247,7 +247,7 @@ pub fn register(
 ) -> Enqueuer {
     let map = |old: Option<&Cluster>, new: Option<&Cluster>| {
         map_cluster(
-            old.filter(|old| new.is_none_or(|new| !has_new_spec(old, new))),
+            old.filter(|old| new.is_none_or(|new| !may_have_paused(old, new))),
             new,
         )
     };
