@@ -17,6 +17,8 @@ const MEBIBYTE: f64 = 1_048_576.0;
 const MANAGERS: &[&str] = &[CORE.name, BOOTSTRAP.name, CONTROL_PLANE.name, DCS.name];
 /// Managers of the compared providers.
 const REPLACED: &[&str] = &[BOOTSTRAP.name, CONTROL_PLANE.name];
+/// Stands for all phases together.
+const TOTAL: &str = "total";
 /// Maximum number of listed kinds of requests.
 const MAX_KINDS: usize = 12;
 
@@ -350,13 +352,22 @@ pub fn compare(pairs: &[Pair]) -> String {
     compare_sums(&mut row, UPGRADE, "bootstrap", &[BOOTSTRAP.name]);
     compare_sums(&mut row, UPGRADE, "control plane", &[CONTROL_PLANE.name]);
     compare_sums(&mut row, UPGRADE, "both", REPLACED);
+    compare_sums(&mut row, TOTAL, "both", REPLACED);
+    for name in [CORE.name, "kube-apiserver"] {
+        row(&format!("{TOTAL}: CPU of {name}, s"), &|run| {
+            Some(total(run).processes.get(name)?.cpu_seconds)
+        });
+    }
     text
 }
 
-/// Compares what some managers need together in a phase.
+/// Compares what some managers need together in a phase, or in the [`TOTAL`] of all.
 fn compare_sums(row: &mut AddRow<'_>, phase: &str, label: &str, names: &[&str]) {
     let sum = |run: &Run, value: &dyn Fn(&Phase, &str) -> Option<f64>| -> Option<f64> {
-        let phase = run.phase(phase)?;
+        let phase = match phase {
+            TOTAL => &total(run),
+            _ => run.phase(phase)?,
+        };
         names.iter().map(|name| value(phase, name)).sum()
     };
     row(&format!("{phase}: CPU of {label}, s"), &|run| {
@@ -373,6 +384,11 @@ fn compare_sums(row: &mut AddRow<'_>, phase: &str, label: &str, names: &[&str]) 
         let clusters = usize::from(run.clusters);
         sum(run, &|phase, name| {
             Some(per_cluster(phase.requests.get(name)?, clusters))
+        })
+    });
+    row(&format!("{phase}: reads of {label} per cluster"), &|run| {
+        sum(run, &|phase, name| {
+            Some(number(phase.requests.get(name)?.reads()) / f64::from(run.clusters))
         })
     });
 }
@@ -533,6 +549,10 @@ pub mod tests {
         assert_eq!(
             line(&text, "upgrade: writes of bootstrap per cluster"),
             ["25.0", "25.0", "1.00"]
+        );
+        assert_eq!(
+            line(&text, "total: CPU of kube-apiserver, s"),
+            ["36.0", "36.0", "1.00"]
         );
     }
 
