@@ -1,11 +1,18 @@
 //! kubectl for workload clusters.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use kube::{
+    Config,
+    config::{KubeConfigOptions, Kubeconfig},
+};
 use tokio::process::Command;
 
-use crate::{cluster::Shape, environment::Environment, process, steps};
+use crate::{cluster::Shape, environment::Environment, process, steps, wait};
 
 /// Prints the name and node of each pod.
 pub const POD_AND_NODE: &str =
@@ -36,6 +43,24 @@ impl<'a> Kubectl<'a> {
     pub async fn line(&self, arguments: &str) -> Result<String> {
         let arguments: Vec<_> = arguments.split_whitespace().collect();
         self.run(&arguments, None).await
+    }
+
+    /// Repeats a [line](Self::line) until its output is as expected, and returns that.
+    pub async fn printed(
+        &self,
+        timeout: Duration,
+        command: &str,
+        is_expected: impl Fn(&str) -> bool,
+    ) -> Result<String> {
+        wait::until_ok(timeout, async || {
+            let output = self.line(command).await?;
+            ensure!(
+                is_expected(&output),
+                "kubectl {command} prints {output:.2000}"
+            );
+            Ok(output)
+        })
+        .await
     }
 
     /// Runs kubectl with this standard input, and returns its output.
@@ -101,4 +126,10 @@ pub async fn run(
     let mut kubectl = Command::new(environment.toolchain.join("kubectl"));
     kubectl.arg("--kubeconfig").arg(kubeconfig).args(arguments);
     process::output(&mut kubectl, input).await
+}
+
+/// Reads a kubeconfig, for a test that sends too many requests to start kubectl for each.
+pub async fn client_config(kubeconfig: &Path) -> Result<Config> {
+    let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
+    Ok(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)
 }

@@ -96,22 +96,6 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     steps::delete(environment, shape, progress).await
 }
 
-/// Waits until a command of kubectl prints what is expected, and returns that.
-async fn printed(
-    kubectl: &Kubectl<'_>,
-    command: &str,
-    is_expected: impl Fn(&str) -> bool,
-) -> Result<String> {
-    let arguments: Vec<_> = command.split(' ').collect();
-    wait::until(TIMEOUT, async || {
-        Ok(match kubectl.run(&arguments, None).await {
-            Ok(text) if is_expected(&text) => Ok(text),
-            other => Err(format!("kubectl {command} returns {other:?}")),
-        })
-    })
-    .await
-}
-
 /// A node without the disk gets no volume, and a deleted claim leaves nothing on the disk.
 async fn check_provisioner(environment: &Environment, shape: &Shape) -> Result<()> {
     let kubectl = Kubectl::new(environment, shape).await?;
@@ -131,16 +115,21 @@ async fn check_provisioner(environment: &Environment, shape: &Shape) -> Result<(
     kubectl
         .run(&["apply", "--filename=-"], Some(claims.as_bytes()))
         .await?;
-    printed(&kubectl, &format!("get pvc {}", nodes[1]), |text| {
-        text.contains("Bound")
-    })
-    .await?;
+    kubectl
+        .printed(TIMEOUT, &format!("get pvc {}", nodes[1]), |text| {
+            text.contains("Bound")
+        })
+        .await?;
     let logs = "logs --namespace=local-path-storage --selector=!k8s-app";
-    printed(&kubectl, logs, |text| text.contains("no disk is mounted")).await?;
+    kubectl
+        .printed(TIMEOUT, logs, |text| text.contains("no disk is mounted"))
+        .await?;
     kubectl
         .run(&["delete", "--filename=-"], Some(claims.as_bytes()))
         .await?;
-    printed(&kubectl, "get pv", |text| !text.contains(&nodes[1])).await?;
+    kubectl
+        .printed(TIMEOUT, "get pv", |text| !text.contains(&nodes[1]))
+        .await?;
     for node in &nodes {
         let volumes = steps::run_on(environment, shape, node, &format!("ls {DATA_PATH}")).await?;
         ensure!(!volumes.contains(node), "{node} has the volumes {volumes}");
@@ -176,20 +165,22 @@ async fn upgrade(
     );
     let kubectl = Kubectl::new(environment, shape).await?;
     let speakers = "--namespace=metallb-system daemonset/speaker";
-    printed(&kubectl, &format!("get {speakers} --output=wide"), |text| {
-        text.contains("-next")
-    })
-    .await?;
+    kubectl
+        .printed(TIMEOUT, &format!("get {speakers} --output=wide"), |text| {
+            text.contains("-next")
+        })
+        .await?;
     for daemons in [
         speakers,
         "--namespace=kube-system daemonset/kube-network-policies",
     ] {
-        printed(
-            &kubectl,
-            &format!("rollout status --timeout=30s {daemons}"),
-            |text| text.contains("successfully"),
-        )
-        .await?;
+        kubectl
+            .printed(
+                TIMEOUT,
+                &format!("rollout status --timeout=30s {daemons}"),
+                |text| text.contains("successfully"),
+            )
+            .await?;
     }
     Ok(objects)
 }
@@ -266,10 +257,11 @@ async fn power_off_announcer(
     let kubectl = Kubectl::new(environment, shape).await?;
     let announcers = "get servicel2statuses --namespace=metallb-system \
                       --output=jsonpath={.items[*].status.node}";
-    let node = printed(&kubectl, announcers, |nodes| {
-        nodes.split_whitespace().count() == 1
-    })
-    .await?;
+    let node = kubectl
+        .printed(TIMEOUT, announcers, |nodes| {
+            nodes.split_whitespace().count() == 1
+        })
+        .await?;
     let vms = steps::vms(environment, shape).await?;
     let vm = vms
         .iter()
@@ -287,10 +279,11 @@ async fn power_off_announcer(
     })
     .await?;
     let silence = client.next_response().await?;
-    printed(&kubectl, announcers, |nodes| {
-        nodes.split_whitespace().any(|other| other != node)
-    })
-    .await?;
+    kubectl
+        .printed(TIMEOUT, announcers, |nodes| {
+            nodes.split_whitespace().any(|other| other != node)
+        })
+        .await?;
     stage.done(format!(
         "{node}, response {:.1} s after the first failed call",
         silence.as_secs_f64()

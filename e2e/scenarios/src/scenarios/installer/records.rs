@@ -3,12 +3,11 @@
 use std::{collections::BTreeSet, convert::Infallible, path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
-use environment::wait;
+use environment::{kubectl::client_config, wait};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api, Client, Config, ResourceExt,
     api::{DeleteParams, ListParams, PostParams},
-    config::{KubeConfigOptions, Kubeconfig},
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -30,9 +29,7 @@ pub struct Records {
 
 impl Records {
     pub async fn new(kubeconfig: &Path) -> Result<Self> {
-        let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
-        let mut config =
-            Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+        let mut config = client_config(kubeconfig).await?;
         // It stands for a client whose connection is older than the expiry of the certificates.
         config.accept_invalid_certs = true;
         Ok(Self {

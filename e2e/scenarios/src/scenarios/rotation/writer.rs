@@ -9,13 +9,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use environment::{Environment, providers::CONTROL_PLANE};
+use environment::{Environment, kubectl::client_config, providers::CONTROL_PLANE};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api, Client, Config,
     api::{Patch, PatchParams},
-    config::{KubeConfigOptions, Kubeconfig},
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -56,11 +55,7 @@ pub struct Writer {
 }
 
 async fn config(kubeconfig: &Path) -> Result<Config> {
-    let mut config = Config::from_custom_kubeconfig(
-        Kubeconfig::read_from(kubeconfig)?,
-        &KubeConfigOptions::default(),
-    )
-    .await?;
+    let mut config = client_config(kubeconfig).await?;
     config.default_retry = false;
     Ok(config)
 }

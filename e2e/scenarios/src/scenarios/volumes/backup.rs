@@ -9,7 +9,7 @@ use xtask::{
     toolchain::{self, Build},
 };
 
-use super::{finish, printed, switch_on};
+use super::{TIMEOUT, finish, switch_on};
 use crate::scenarios::{
     internet, manual, minio,
     private_registry::{self, Login, Registry},
@@ -63,7 +63,9 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
 
     let kubectl = &Kubectl::new(environment, shape).await?;
     let read = format!("{ETCDCTL} get --prefix record");
-    printed(kubectl, &read, |found| found == written.records).await?;
+    kubectl
+        .printed(TIMEOUT, &read, |found| found == written.records)
+        .await?;
     ensure!(
         volume(kubectl).await? != written.volume,
         "the volume was not deleted"
@@ -90,7 +92,9 @@ async fn start_database(kubectl: &Kubectl<'_>) -> Result<Written> {
         .await?;
     for number in 0..RECORDS {
         let put = format!("{ETCDCTL} put record-{number} {number}");
-        printed(kubectl, &put, |answer| answer.trim() == "OK").await?;
+        kubectl
+            .printed(TIMEOUT, &put, |answer| answer.trim() == "OK")
+            .await?;
     }
     let records = kubectl
         .line(&format!("{ETCDCTL} get --prefix record"))

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 use xtask::progress::Progress;
 
-use super::{create, finish, objects::claim, printed, release_all, switch_on};
+use super::{TIMEOUT, create, finish, objects::claim, release_all, switch_on};
 use crate::measure;
 
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
@@ -54,7 +54,9 @@ async fn calls_for(
     let usage_before = measure::processes(environment)?;
     create(kubectl, &claims).await?;
     let list = "get persistentvolumes --output=name";
-    printed(kubectl, list, |volumes| volumes.lines().count() == count).await?;
+    kubectl
+        .printed(TIMEOUT, list, |volumes| volumes.lines().count() == count)
+        .await?;
     let zones = kubectl
         .line("get persistentvolumes --output=jsonpath={.items[0]..values}")
         .await?;

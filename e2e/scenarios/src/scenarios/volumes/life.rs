@@ -10,7 +10,7 @@ use serde_json::json;
 use xtask::{fleet::Managers, progress::Progress};
 
 use super::{
-    TIMEOUT, finish, kubectl, printed,
+    TIMEOUT, finish, kubectl,
     records::{Records, claim},
     switch_on,
 };
@@ -175,7 +175,8 @@ async fn announce_few_slots(environment: &Environment, shape: &Shape, node: &str
     let restart = "delete pods --namespace=kube-system --selector=k8s-app=basalt-dcs-node";
     kubectl.line(restart).await?;
     let limit = format!("get csinode {node} --output=jsonpath={{..allocatable.count}}");
-    printed(kubectl, &limit, |count| count == "5")
+    kubectl
+        .printed(TIMEOUT, &limit, |count| count == "5")
         .await
         .map(drop)
 }

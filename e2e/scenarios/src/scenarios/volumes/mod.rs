@@ -11,7 +11,7 @@ pub mod trials;
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use environment::{Environment, cluster::Shape, kubectl::Kubectl, manifests, steps, wait};
 use serde_json::{Value, json};
 use xtask::progress::Progress;
@@ -55,23 +55,6 @@ async fn create(kubectl: &Kubectl<'_>, objects: &[Value]) -> Result<()> {
     kubectl.run(&create, Some(list.as_bytes())).await.map(drop)
 }
 
-/// Waits until the output of kubectl is as expected, and returns it.
-async fn printed(
-    kubectl: &Kubectl<'_>,
-    command: &str,
-    is_expected: impl Fn(&str) -> bool,
-) -> Result<String> {
-    wait::until_ok(TIMEOUT, async || {
-        let output = kubectl.line(command).await?;
-        ensure!(
-            is_expected(&output),
-            "kubectl {command} prints {output:.2000}"
-        );
-        Ok(output)
-    })
-    .await
-}
-
 /// Deletes all claims of memory guests, and releases their volumes as Kubernetes would.
 async fn release_all(kubectl: &Kubectl<'_>) -> Result<()> {
     let volumes = kubectl.line("get persistentvolumes --output=name").await?;
@@ -87,7 +70,10 @@ async fn release_all(kubectl: &Kubectl<'_>) -> Result<()> {
 
 async fn wait_until_none_is_left(kubectl: &Kubectl<'_>) -> Result<()> {
     let list = "get persistentvolumes --output=name";
-    printed(kubectl, list, str::is_empty).await.map(drop)
+    kubectl
+        .printed(TIMEOUT, list, str::is_empty)
+        .await
+        .map(drop)
 }
 
 /// The deletion of the cluster fails if a volume remains at the site.

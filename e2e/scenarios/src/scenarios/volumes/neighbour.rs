@@ -3,18 +3,22 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use environment::{Environment, cluster::Shape, kubectl::Kubectl, steps};
+use environment::{
+    Environment,
+    cluster::Shape,
+    kubectl::{Kubectl, client_config},
+    steps,
+};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::{
     core::v1::{PersistentVolume, PersistentVolumeClaim},
     storage::v1::VolumeAttachment,
 };
 use kube::{
-    Api, Client, Config,
+    Api, Client,
     api::{
         ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams,
     },
-    config::{KubeConfigOptions, Kubeconfig},
 };
 use serde_json::{from_value, json};
 use xtask::progress::Progress;
@@ -22,7 +26,7 @@ use xtask::progress::Progress;
 use super::{
     TIMEOUT, create, finish,
     objects::{DRIVER, attachment, claim},
-    printed, release_all, switch_on,
+    release_all, switch_on,
 };
 use crate::{measure, scenarios::outages::why};
 
@@ -47,7 +51,9 @@ pub async fn run(
     let node = &crowded.first_worker_node();
     create(kubectl, &[claim("data", "dcs", node)]).await?;
     let list = "get persistentvolumes --output=jsonpath={.items[*].metadata.name}";
-    let volume = &printed(kubectl, list, |names| !names.is_empty()).await?;
+    let volume = &kubectl
+        .printed(TIMEOUT, list, |names| !names.is_empty())
+        .await?;
 
     let client = &client_of(environment, crowded).await?;
     let mut present = 0;
@@ -66,7 +72,9 @@ pub async fn run(
     .await?;
     create(kubectl, &[attachment("real", volume, node)]).await?;
     let status = "get volumeattachment real --output=jsonpath={.status.attached}";
-    printed(kubectl, status, |attached| attached == "true").await?;
+    kubectl
+        .printed(TIMEOUT, status, |attached| attached == "true")
+        .await?;
     kubectl
         .line("delete volumeattachment real --timeout=2m")
         .await?;
@@ -90,9 +98,8 @@ pub async fn run(
 }
 
 async fn client_of(environment: &Environment, shape: &Shape) -> Result<Client> {
-    let kubeconfig = Kubeconfig::read_from(steps::kubeconfig(environment, shape).await?)?;
-    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-    Ok(Client::try_from(config)?)
+    let kubeconfig = steps::kubeconfig(environment, shape).await?;
+    Ok(Client::try_from(client_config(&kubeconfig).await?)?)
 }
 
 /// Adds a claim, a released `PersistentVolume` and an attachment, none of which can be served.

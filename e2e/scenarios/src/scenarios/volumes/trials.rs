@@ -17,7 +17,7 @@ use super::{
     TIMEOUT, create, finish,
     life::set_hot_unplug,
     objects::{DRIVER, attachment, claim},
-    printed, release_all, switch_on,
+    release_all, switch_on,
 };
 use crate::scenarios::outages::{in_portal, repair_site, why};
 
@@ -63,7 +63,10 @@ impl Trials<'_> {
         self.store_large_claims().await?;
         create(&self.kubectl, &[claim("data", "dcs", first)]).await?;
         let list = "get persistentvolumes --output=jsonpath={.items[*].metadata.name}";
-        let volume = &printed(&self.kubectl, list, |names| !names.is_empty()).await?;
+        let volume = &self
+            .kubectl
+            .printed(TIMEOUT, list, |names| !names.is_empty())
+            .await?;
         create(&self.kubectl, &[attachment(first, volume, first)]).await?;
         self.wait_until_attached(first).await?;
 
@@ -75,7 +78,10 @@ impl Trials<'_> {
 
     async fn wait_until_attached(&self, node: &str) -> Result<()> {
         let get = format!("get volumeattachment {node} --output=jsonpath={{.status.attached}}");
-        let attached = printed(&self.kubectl, &get, |status| status == "true").await;
+        let attached = self
+            .kubectl
+            .printed(TIMEOUT, &get, |status| status == "true")
+            .await;
         attached.map(drop)
     }
 
