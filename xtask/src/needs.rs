@@ -42,6 +42,8 @@ pub enum Need {
     EarlierReleases,
     /// What builds the bundle of the first release that has one.
     FirstBundle,
+    /// What builds the bundle of the last release.
+    LastBundle,
     /// The images and packages of `cargo xtask release`.
     Release,
     /// The providers and the plugin of a release for arm64, and an emulator.

@@ -58,11 +58,20 @@ pub struct Built {
 
 /// Returns the first release that has a bundle. Builds it if it is not in the cache.
 pub fn first_with_bundle(progress: &Progress) -> Result<Built> {
-    let workspace = paths::workspace();
-    let release = list(&workspace)?
+    let first = list(&paths::workspace())?
         .into_iter()
-        .find(|release| release.versions.contains_key("installer"))
-        .context("no release has an installer")?;
+        .find(|release| release.versions.contains_key("installer"));
+    for_bundle(&first.context("no release has an installer")?, progress)
+}
+
+/// Likewise for the last of the [earlier] releases.
+pub fn last_with_bundle(progress: &Progress) -> Result<Built> {
+    let last = earlier()?.pop().context("no earlier release is listed")?;
+    for_bundle(&last, progress)
+}
+
+fn for_bundle(release: &Release, progress: &Progress) -> Result<Built> {
+    let workspace = paths::workspace();
     // Images name their commits, so the sources alone are not enough.
     let clone = release.source().join("clone");
     let built = Built {

@@ -89,6 +89,7 @@ pub fn provide_needs(
                 }
             }
             Need::FirstBundle => _ = releases::first_with_bundle(progress)?,
+            Need::LastBundle => _ = releases::last_with_bundle(progress)?,
             Need::ManagementImages => crate::add_ons::prepare_management(prepared, progress)?,
             Need::Arm64 => release::build_for_arm64(progress)?,
             Need::Release if options.debug_release => release::build_debug(progress)?,

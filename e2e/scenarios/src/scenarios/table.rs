@@ -728,9 +728,20 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "installer: what the first bundle has installed is upgraded, and its snapshot restored",
         clusters: &[],
-        variants: &[installer::LATER_BUNDLE],
+        variants: &[installer::FROM_FIRST_BUNDLE],
         function: |context| {
-            Box::pin(installer::later_bundle::run(
+            Box::pin(installer::later_bundle::from_first(
+                context.environment,
+                context.progress,
+            ))
+        },
+    },
+    Scenario {
+        name: "installer: what the last bundle has installed is upgraded, and its snapshot restored",
+        clusters: &[],
+        variants: &[installer::FROM_LAST_BUNDLE],
+        function: |context| {
+            Box::pin(installer::later_bundle::from_last(
                 context.environment,
                 context.progress,
             ))

@@ -1,5 +1,5 @@
-//! The first released bundle installs 1 + 1, with backups as its manual sets them up. The current
-//! bundle then upgrades that installation, and restores a snapshot from before.
+//! A released bundle installs 1 + 1, with backups as its manual sets them up. The current bundle
+//! then upgrades that installation, and restores a snapshot from before.
 
 use std::fs;
 
@@ -7,7 +7,11 @@ use anyhow::{Result, ensure};
 use environment::{Environment, mirror::Mirror, process};
 use serde_json::{Value, json};
 use tokio::process::Command;
-use xtask::{progress::Progress, providers::RELEASED, releases};
+use xtask::{
+    progress::Progress,
+    providers::RELEASED,
+    releases::{self, Built},
+};
 
 use super::{
     bundle::{self, Kubernetes},
@@ -19,24 +23,31 @@ use super::{
 };
 use crate::scenarios::{minio, outages::in_portal, private_registry::Login};
 
-pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
+pub async fn from_first(environment: &Environment, progress: &Progress) -> Result<()> {
     let _minio = minio::start(environment)?;
     let s3 = Mirror::in_front_of(environment.network, minio::address(environment)).await?;
     // The first installer cannot create repositories with tokens.
     let workstation = &Workstation::new(environment, 248, Login::Password, progress).await?;
-    install(workstation).await?;
+    install(workstation, &releases::first_with_bundle(progress)?).await?;
     let snapshot = back_up(workstation, &s3).await?;
-    upgrade(workstation, &s3).await?;
+    // The changelog of the installer asks for this.
+    name_bucket(workstation, &s3)?;
+    upgrade(workstation).await?;
     survives_power_cut(workstation).await?;
-    restore(workstation, &snapshot).await?;
-    workstation.run(DOWN).await?;
-    workstation.ensure_site_is_as_before().await
+    restore_and_remove(workstation, &snapshot).await
 }
 
-async fn install(workstation: &Workstation<'_>) -> Result<()> {
-    let first = releases::first_with_bundle(workstation.progress)?;
+pub async fn from_last(environment: &Environment, progress: &Progress) -> Result<()> {
+    let workstation = &Workstation::new(environment, 243, Login::Token, progress).await?;
+    install(workstation, &releases::last_with_bundle(progress)?).await?;
+    let snapshot = take_snapshot(workstation).await?;
+    upgrade(workstation).await?;
+    restore_and_remove(workstation, &snapshot).await
+}
+
+async fn install(workstation: &Workstation<'_>, release: &Built) -> Result<()> {
     let kubernetes = Kubernetes::previous(workstation.progress)?;
-    workstation.receive_bundle(&first, &kubernetes).await?;
+    workstation.receive_bundle(release, &kubernetes).await?;
     let commands = format!(
         "tar --extract --file {ARCHIVE}
          basalt-bundle/basalt-install init prod --control-plane 1 --workers 1
@@ -44,8 +55,8 @@ async fn install(workstation: &Workstation<'_>) -> Result<()> {
     );
     workstation.run(&commands).await?;
     ensure!(
-        current_providers(workstation).await? == 0,
-        "the first bundle has installed a current provider"
+        current_providers(workstation).await? < RELEASED.len(),
+        "the released bundle has installed the current providers"
     );
     Ok(())
 }
@@ -84,8 +95,8 @@ fn secret(name: &str, entries: &Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": entries})
 }
 
-/// Follows "Use a later bundle", and the changelog of the installer.
-async fn upgrade(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
+/// Follows "Use a later bundle".
+async fn upgrade(workstation: &Workstation<'_>) -> Result<()> {
     let environment = workstation.environment;
     let before = workstation.vms().await?;
     let release = bundle::current_release(environment);
@@ -95,7 +106,6 @@ async fn upgrade(workstation: &Workstation<'_>, s3: &Mirror) -> Result<()> {
     workstation
         .run(&format!("tar --extract --file {ARCHIVE}"))
         .await?;
-    name_bucket(workstation, s3)?;
     follow(workstation, "install import").await?;
     ensure!(
         current_providers(workstation).await? == RELEASED.len(),
@@ -142,17 +152,19 @@ async fn survives_power_cut(workstation: &Workstation<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The snapshot has the Deployments and the CRDs of the first providers.
-async fn restore(workstation: &Workstation<'_>, snapshot: &str) -> Result<()> {
+/// The snapshot has the Deployments and the CRDs of the earlier providers.
+async fn restore_and_remove(workstation: &Workstation<'_>, snapshot: &str) -> Result<()> {
     workstation
         .run(&format!("{RESCUE} --snapshot {snapshot}"))
         .await?;
     ensure_data_of_snapshot(workstation).await?;
     ensure!(
         current_providers(workstation).await? == RELEASED.len(),
-        "the first providers are back"
+        "the earlier providers are back"
     );
-    set_label(workstation, true).await
+    set_label(workstation, true).await?;
+    workstation.run(DOWN).await?;
+    workstation.ensure_site_is_as_before().await
 }
 
 /// Counts the providers that run in the version of the workspace.

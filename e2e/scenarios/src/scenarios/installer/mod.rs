@@ -39,7 +39,8 @@ macro_rules! installation {
 pub const VARIANT: Variant = installation!();
 pub const VOLUMES: Variant = installation!(Need::Volumes);
 pub const YEARS: Variant = installation!(Need::FirstBundle, Need::Minio, Need::PreviousKubernetes);
-pub const LATER_BUNDLE: Variant = installation!(
+pub const FROM_LAST_BUNDLE: Variant = installation!(Need::LastBundle, Need::PreviousKubernetes);
+pub const FROM_FIRST_BUNDLE: Variant = installation!(
     Need::FirstBundle,
     Need::Minio,
     Need::Backup,
