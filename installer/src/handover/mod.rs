@@ -1,5 +1,8 @@
 //! Moves the objects between the temporary cluster and the new one, so that at most one of them is
 //! ever active.
+//!
+//! clusterctl moves them, and not `backup::transfer`. A backup has only what one Cluster refers to,
+//! so a move would lose unused add-ons, identities, and the objects of other providers.
 
 mod completeness;
 mod decide;
