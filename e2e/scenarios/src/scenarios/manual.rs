@@ -300,11 +300,19 @@ pub(super) fn script_of(path: &str) -> Result<String> {
         .into_iter()
         .find(|page| page.page == path)
         .with_context(|| format!("manual.yaml does not list {path}"))?;
-    Ok(script(&read(path)?, &page.exceptions))
+    let text = read(path)?;
+    let clusters = read("docs/clusters.md")?;
+    // Each edit is applied with the commands that create a cluster, by default those of the main page.
+    let (_, apply) = blocks(&text)
+        .chain(blocks(&clusters))
+        .find(|(_, commands)| commands.contains("--watch"))
+        .context("no block applies a file")?;
+    Ok(script(&text, &page.exceptions, apply))
 }
 
-/// Returns the commands of a page as a script. Each is in the line that it has in the page.
-fn script(page: &str, exceptions: &[Exception]) -> String {
+/// Returns the commands of a page as a script. Each is in the line that it has in the page. The
+/// commands `apply` follow each edit.
+fn script(page: &str, exceptions: &[Exception], apply: &str) -> String {
     let mut parts: Vec<_> = page
         .split("```")
         .map(|part| "\n".repeat(part.matches('\n').count()))
@@ -322,15 +330,10 @@ fn script(page: &str, exceptions: &[Exception]) -> String {
     }
     for (part, block) in parts.iter_mut().zip(page.split("```")) {
         if let Some(diff) = block.strip_prefix("diff\n") {
-            // The page asks to apply each edit with the commands that create the cluster.
-            let apply = blocks(page)
-                .find(|(_, commands)| commands.contains("--watch"))
-                .map(|(_, commands)| accept_plans(commands).replace('\n', "; "));
-            *part = format!(
-                "{}; {}{part}",
-                edit(diff, "demo.yaml"),
-                apply.unwrap_or_default()
-            );
+            let apply = accept_plans(apply).replace('\n', "; ");
+            // A trace of the edit would repeat the file, which could pass for an expected output.
+            let edit = edit(diff, "demo.yaml");
+            *part = format!("set +x; {edit}; set -x; {apply}{part}");
         }
     }
     parts.concat()
@@ -353,7 +356,7 @@ mod tests {
             exception("two", Some("mkdir a"), None),
             exception("three", None, Some("a reason")),
         ];
-        let script = script(page, &exceptions);
+        let script = script(page, &exceptions, "");
         assert_eq!(
             script,
             "\n\none\n\n\n\n\nmkdir a\n   two \\\n     2\n   \n\n\n\n\n\n\n"

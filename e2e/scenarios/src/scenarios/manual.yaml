@@ -56,6 +56,9 @@
     before: cp "$(command -v kubectl-basalt)" target/releases/kubectl-basalt-linux-amd64
   - block: cargo install
     skip: The repository has no public URL.
+- page: docs/health-checks.md
+- page: docs/placement.md
+- page: docs/disks.md
 - page: docs/node-image.md
   skip: The build takes minutes. The scenarios with QEMU guests run it with `--soak`.
 - page: docs/air-gap.md

@@ -1,7 +1,7 @@
 //! Two teams share a site with the role and the identities of the manual. One copies, restores and
 //! deletes the objects of the other.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_api::labels::CLUSTER_NAME;
@@ -71,7 +71,7 @@ pub async fn run(
     other
         .follow(
             environment,
-            &["kind: DCSClusterIdentity", "create rolebinding"],
+            &["kind: DCSClusterIdentity", "create rolebinding", "new shop"],
             progress,
         )
         .await?;
@@ -368,7 +368,6 @@ impl Team {
         progress: &Progress,
     ) -> Result<()> {
         let mut user = User::new(environment, &self.shape, progress)?;
-        fs::write(user.dir.join("password.txt"), "Basalt@12345")?;
         let as_team =
             |verb: &str| format!("kubectl --kubeconfig {} {verb}", self.kubeconfig.display());
         user.timeout = TIMEOUT;
@@ -379,8 +378,6 @@ impl Team {
             ),
             ("blue", self.shape.namespace.clone()),
             (manual::vm_template()?.leak(), "basalt-node".to_owned()),
-            ("authUser=capi", "authUser=basalt".to_owned()),
-            ("https://10.0.0.1:7443", environment.network.endpoint()),
             (
                 "dcs-credentials",
                 format!("{}-credentials", self.shape.name),
@@ -394,6 +391,10 @@ impl Team {
             ),
             ("kubectl patch", as_team("patch")),
             ("kubectl delete", as_team("delete")),
+            (
+                "kubectl basalt",
+                format!("KUBECONFIG={} kubectl basalt", self.kubeconfig.display()),
+            ),
         ]);
         for block in blocks {
             user.follow(environment, block).await?;
