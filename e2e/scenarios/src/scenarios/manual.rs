@@ -26,7 +26,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
 use xtask::{
-    manual::{accept_plans, edit},
+    manual::{Step, accept_plans, edit},
     paths,
     progress::Progress,
 };
@@ -196,6 +196,12 @@ async fn follow(environment: &mut Environment, shape: &Shape, progress: &Progres
         stage.done("");
     }
     invariants::hold(environment, shape).await
+}
+
+/// Returns the first step of a page whose commands contain a text.
+pub(super) fn step_with<'a>(page: &'a str, text: &str) -> Option<Step<'a>> {
+    let steps = xtask::manual::steps(page, "");
+    steps.into_iter().find(|step| step.commands.contains(text))
 }
 
 /// Fails unless the output of all commands of a page has what the page shows.

@@ -63,6 +63,8 @@
   skip: The build takes minutes. The scenarios with QEMU guests run it with `--soak`.
 - page: docs/air-gap.md
   skip: The commands need real nodes and a registry. The scenario "without internet access" runs them.
+- page: docs/registry.md
+  skip: The commands need a registry. The scenario with Velero runs them for its images.
 - page: docs/backup.md
   skip: The commands need real nodes. The scenarios in recovery/ run them.
 - page: docs/credentials.md

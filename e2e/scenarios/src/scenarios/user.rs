@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use environment::{Environment, backup, cluster::Shape, process::Process, providers::BACKUP, wait};
 use tokio::process::Command;
 use xtask::{manual::Step, progress::Progress};
@@ -82,12 +82,10 @@ impl<'a> User<'a> {
 
     /// Runs the first block of the manual that contains a text, and returns its output.
     pub async fn follow(&self, environment: &mut Environment, text: &str) -> Result<String> {
-        let output = self.run(environment, &self.commands(text)?).await?;
         let page = page_with(text)?;
-        let steps = xtask::manual::steps(&page, "");
-        if let Some(step) = steps.iter().find(|step| step.commands.contains(text)) {
-            step.check(&output)?;
-        }
+        let step = manual::step_with(&page, text).context("no step")?;
+        let output = self.run(environment, &self.commands_of(&step)).await?;
+        step.check(&output)?;
         Ok(output)
     }
 
@@ -101,20 +99,22 @@ impl<'a> User<'a> {
     /// Returns the first block of the manual that contains a text, with the user's values.
     pub fn commands(&self, text: &str) -> Result<String> {
         let page = page_with(text)?;
-        let found = manual::blocks(&page).find(|(_, block)| block.contains(text));
-        let (_, block) = found.unwrap_or_default();
-        let lines: Vec<_> = block
-            .lines()
+        let step = manual::step_with(&page, text).context("no step")?;
+        Ok(self.commands_of(&step))
+    }
+
+    fn commands_of(&self, step: &Step<'_>) -> String {
+        // A block in a list is indented, and so is the end of its here-document.
+        let is_indented = step.commands.starts_with(' ');
+        let lines = step.commands.lines();
+        let lines: Vec<_> = lines
             .map(|line| {
                 line.strip_prefix("   ")
-                    .filter(|_| block.starts_with(' '))
+                    .filter(|_| is_indented)
                     .unwrap_or(line)
             })
             .collect();
-        Ok(manual::replace(
-            &xtask::manual::accept_plans(&lines.join("\n")),
-            &self.values,
-        ))
+        manual::replace(&lines.join("\n"), &self.values)
     }
 
     /// Runs commands in the namespace of the cluster, and confirms with its name. Crashed managers
@@ -176,7 +176,7 @@ impl<'a> User<'a> {
 fn page_with(text: &str) -> Result<String> {
     for page in PAGES {
         let page = manual::read(page)?;
-        if manual::blocks(&page).any(|(_, block)| block.contains(text)) {
+        if manual::step_with(&page, text).is_some() {
             return Ok(page);
         }
     }

@@ -10,7 +10,7 @@ use xtask::progress::Progress;
 
 use super::{
     planted,
-    steps::{block_with, follow},
+    steps::{DOWN, INSTALLER_PAGE, follow},
     workstation::{SHARE, Workstation, ensure_no_processes},
 };
 use crate::scenarios::{
@@ -55,7 +55,7 @@ pub async fn run(environment: &Environment, progress: &Progress) -> Result<()> {
 
     changes_itself(&workstation).await?;
     let secrets = planted::plant(&workstation).await?;
-    follow(&workstation, "basalt report").await?;
+    follow(&workstation, INSTALLER_PAGE, "basalt report").await?;
     planted::search(
         &workstation,
         "basalt-report.tar.gz",
@@ -156,12 +156,12 @@ async fn removes(workstation: &Workstation<'_>) -> Result<()> {
     });
     workstation.create(&other).await?;
     workstation
-        .is_refused(&block_with("install down")?, &["also manages web/other"])
+        .is_refused(&format!(". prod/env; {DOWN}"), &["also manages web/other"])
         .await?;
     workstation
         .kubectl("delete cluster other --namespace=web")
         .await?;
-    follow(workstation, "install down").await?;
+    follow(workstation, INSTALLER_PAGE, "install down").await?;
     ensure_no_processes().await?;
     workstation.ensure_site_is_as_before().await
 }

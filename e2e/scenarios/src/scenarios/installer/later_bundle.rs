@@ -16,8 +16,8 @@ use xtask::{
 use super::{
     bundle::{self, Kubernetes},
     steps::{
-        DOWN, RESCUE, UP, ensure_data_of_snapshot, follow, name_bucket, set_label, shell,
-        take_snapshot, vms,
+        DOWN, INSTALLER_PAGE, RESCUE, UP, ensure_data_of_snapshot, follow, name_bucket, set_label,
+        shell, take_snapshot, vms,
     },
     workstation::{ARCHIVE, Workstation},
 };
@@ -106,7 +106,7 @@ async fn upgrade(workstation: &Workstation<'_>) -> Result<()> {
     workstation
         .run(&format!("tar --extract --file {ARCHIVE}"))
         .await?;
-    follow(workstation, "install import").await?;
+    follow(workstation, INSTALLER_PAGE, "install import").await?;
     ensure!(
         current_providers(workstation).await? == RELEASED.len(),
         "a provider is not upgraded"

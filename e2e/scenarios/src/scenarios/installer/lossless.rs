@@ -13,7 +13,9 @@ use xtask::progress::Progress;
 use super::{
     kills::kill_at,
     records::{Records, SMALL_ETCD},
-    steps::{DOWN, RESCUE, TIMEOUT, UP, ensure_data_of_snapshot, shell, take_snapshot, vms},
+    steps::{
+        DOWN, RESCUE, TIMEOUT, UP, ensure_data_of_snapshot, follow, shell, take_snapshot, vms,
+    },
     workstation::{USER, Workstation, ensure_no_processes},
 };
 use crate::scenarios::{manual, outages::in_portal, private_registry::Login, seeds};
@@ -184,13 +186,13 @@ async fn unlisted_vms(workstation: &Workstation<'_>) -> Result<()> {
 async fn full_etcd(workstation: &Workstation<'_>, records: &Records) -> Result<()> {
     records.fill_etcd().await?;
     records.delete_filling().await?;
-    let page = manual::read("docs/runbooks.md")?;
-    let runbook = manual::blocks(&page).find(|(_, block)| block.contains("etcdctl defrag"));
-    shell(workstation, runbook.context("the runbook is missing")?.1).await?;
+    follow(workstation, "docs/runbooks.md", "etcdctl defrag").await?;
     records.check().await?;
     records.fill_etcd().await?;
     records.delete_filling().await?;
-    rescue_in_place(workstation, &["alarm NOSPACE", "Compact and defragment"]).await
+    let page = manual::read("docs/rescue.md")?;
+    let step = manual::step_with(&page, RESCUE).context("the page lacks the command")?;
+    rescue_in_place(workstation, &step.expected).await
 }
 
 async fn expired_certificates(workstation: &Workstation<'_>) -> Result<()> {

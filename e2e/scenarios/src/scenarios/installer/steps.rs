@@ -10,6 +10,7 @@ use serde_json::json;
 use super::workstation::Workstation;
 use crate::scenarios::{manual, minio, outages::text};
 
+pub const INSTALLER_PAGE: &str = "docs/installer.md";
 pub const UP: &str = "basalt-bundle/basalt-install up prod";
 pub const RESCUE: &str = "basalt-bundle/basalt-install rescue prod";
 pub const DOWN: &str = "basalt-bundle/basalt-install down prod";
@@ -20,24 +21,13 @@ pub async fn shell(workstation: &Workstation<'_>, commands: &str) -> Result<Stri
     workstation.run(&format!(". prod/env\n{commands}")).await
 }
 
-/// Returns the block of `docs/installer.md` that has a text.
-pub fn block_with(text: &str) -> Result<String> {
-    block_of("docs/installer.md", text)
-}
-
-/// Like [`block_with`], for any page.
-pub fn block_of(page: &str, text: &str) -> Result<String> {
+/// Runs the block of a page that has a text, checks what it prints, and returns that.
+pub async fn follow(workstation: &Workstation<'_>, page: &str, text: &str) -> Result<String> {
     let page = manual::read(page)?;
-    let found = manual::blocks(&page).find(|(_, block)| block.contains(text));
-    Ok(format!(
-        ". prod/env\n{}",
-        found.with_context(|| format!("the page lacks {text}"))?.1
-    ))
-}
-
-/// Runs that block.
-pub async fn follow(workstation: &Workstation<'_>, text: &str) -> Result<String> {
-    workstation.run(&block_with(text)?).await
+    let step = manual::step_with(&page, text).with_context(|| format!("the page lacks {text}"))?;
+    let output = shell(workstation, &step.commands).await?;
+    step.check(&output)?;
+    Ok(output)
 }
 
 /// Returns a field of the VMs whose names begin with a text.

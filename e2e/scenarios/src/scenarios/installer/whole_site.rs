@@ -16,7 +16,7 @@ use xtask::progress::Progress;
 use super::{
     kills::kill_at,
     records::{Records, SMALL_ETCD},
-    steps::{DOWN, RESCUE, TIMEOUT, UP, block_of, shell, vms},
+    steps::{DOWN, RESCUE, TIMEOUT, UP, follow, shell, vms},
     workstation::{ARCHIVE, SSH_KEY, Workstation},
 };
 use crate::scenarios::{manual, outages::in_portal, private_registry::Login, seeds, volumes};
@@ -115,7 +115,7 @@ async fn log_in(workstation: &Workstation<'_>) -> Result<Instant> {
         "--group developers --clusterrole",
         "auth whoami",
     ] {
-        workstation.run(&block_of("docs/logins.md", text)?).await?;
+        follow(workstation, "docs/logins.md", text).await?;
     }
     for (flags, cause) in [
         ("--user a --group system:masters", "belong to others"),
@@ -209,9 +209,7 @@ impl Site<'_> {
         workstation
             .kubectl("annotate cluster shop -n shop operations.cluster.x-k8s.io/silence-paused-")
             .await?;
-        workstation
-            .run(&block_of("docs/operate.md", "basalt clusters")?)
-            .await?;
+        follow(workstation, "docs/operate.md", "basalt clusters").await?;
         shell(
             workstation,
             "kubectl basalt clusters -A -o json > clusters.json",
@@ -294,7 +292,7 @@ impl Site<'_> {
             first.contains("Start them again before") && !first.contains("NO SNAPSHOT"),
             "{first}"
         );
-        let second = workstation.run(&block_of(PAGE, "stop prod")?).await?;
+        let second = follow(workstation, PAGE, "stop prod").await?;
         let positions =
             ["shop-cp-1 is", "prod-worker-1 is", "prod-cp-1 is"].map(|text| second.find(text));
         ensure!(
@@ -325,7 +323,7 @@ impl Site<'_> {
             &vms(workstation, "", "name").await?,
         )
         .await?;
-        let output = workstation.run(&block_of(PAGE, "start prod")?).await?;
+        let output = follow(workstation, PAGE, "start prod").await?;
         ensure!(
             output.contains("shop/shop runs, and is resumed"),
             "shop was not paused"
