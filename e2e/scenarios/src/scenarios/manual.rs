@@ -308,7 +308,7 @@ pub(super) fn script_of(path: &str) -> Result<String> {
         .with_context(|| format!("manual.yaml does not list {path}"))?;
     let text = read(path)?;
     let clusters = read("docs/clusters.md")?;
-    // Each edit is applied with the commands that create a cluster, by default those of the main page.
+    // A page without commands that apply a file refers to those of the page about clusters.
     let (_, apply) = blocks(&text)
         .chain(blocks(&clusters))
         .find(|(_, commands)| commands.contains("--watch"))
