@@ -34,7 +34,7 @@ use crate::{
         pool_changes::PoolChanges,
         quota::{self, Quota},
         remediation::{self, RemediationReconciler},
-        secrets::{self, SecretReconciler},
+        secrets::{self, ProtectedSecrets, SecretReconciler},
         template::{self, TemplateReconciler},
         volumes::{self, VolumeReconciler},
     },
@@ -192,9 +192,17 @@ pub fn register(
     remediation::register(manager, &caches, reconciler, concurrency.clusters);
     let reconciler = TemplateReconciler::new(manager, &caches, sites);
     template::register(manager, &caches, reconciler, concurrency.clusters);
-    let reconciler = SecretReconciler::new(manager, &caches);
+    let protected = ProtectedSecrets::new(manager, &caches);
+    let reconciler = SecretReconciler::new(manager, &caches, &protected);
     let secret_checks = secrets::register(manager, &caches, reconciler, concurrency.clusters);
-    let reconciler = ClusterReconciler::new(manager, &caches, sites, &management, secret_checks);
+    let reconciler = ClusterReconciler::new(
+        manager,
+        &caches,
+        sites,
+        &management,
+        protected,
+        secret_checks,
+    );
     let statuses = cluster::register(manager, &caches, reconciler, concurrency.clusters);
 
     let image = defaults.volume_plugin_image.clone();

@@ -20,6 +20,7 @@ use manager::{
     secrets::SecretCache,
 };
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 
 use crate::{
     api::{CLUSTER_FINALIZER, DCSCluster},
@@ -59,10 +60,10 @@ pub struct SecretReconciler {
 
 impl SecretReconciler {
     /// Creates a reconciler over these caches.
-    pub fn new(manager: &Manager, caches: &Caches) -> Self {
+    pub fn new(manager: &Manager, caches: &Caches, secrets: &ProtectedSecrets) -> Self {
         Self {
             caches: caches.clone(),
-            secrets: ProtectedSecrets::new(manager, caches),
+            secrets: secrets.clone(),
             rechecks: manager.rechecks(&caches.clusters),
             clock: manager.clock(),
             deletions: BoundedCache::new(MAX_OBJECTS),
@@ -163,13 +164,9 @@ impl SecretReconciler {
         }
         // A refused login is repeated when the Secret changes, so the Secret is not changed until a
         // login was accepted.
-        if is_accepted(infra)
-            && let Some(patch) = protection(&secret, infra)
-        {
+        if is_accepted(infra) && protection(&secret, infra).is_some() {
             self.record_protected(infra, Some(name)).await?;
-            self.secrets
-                .merge("credentials-protect", &secret, patch)
-                .await?;
+            self.secrets.protect(&key, infra).await?;
         }
         Ok(None)
     }
@@ -257,11 +254,15 @@ pub fn register(
         .enqueuer()
 }
 
-/// Adds and removes the finalizers of credentials Secrets.
+/// Adds and removes the finalizers of credentials Secrets; cheap to clone.
+#[derive(Clone)]
 pub struct ProtectedSecrets {
     writer: Writer,
     cache: SecretCache,
     infras: Informer<DCSCluster>,
+    /// Held from the read of a Secret to its write. If the clusters that share a Secret wrote it at
+    /// the same time, all but one of them would fail on a conflict.
+    writing: Arc<Mutex<()>>,
 }
 
 impl ProtectedSecrets {
@@ -271,7 +272,20 @@ impl ProtectedSecrets {
             writer: manager.writer(),
             cache: manager.secrets(),
             infras: caches.infras.clone(),
+            writing: Arc::default(),
         }
+    }
+
+    /// Adds the finalizer of a cluster to its credentials Secret.
+    async fn protect(&self, key: &ObjectKey, infra: &DCSCluster) -> Result<(), ReconcileError> {
+        let _writing = self.writing.lock().await;
+        let Some(secret) = self.cache.get_within(ACCEPTED_LOGIN_AGE, key).await? else {
+            return Ok(());
+        };
+        let Some(patch) = protection(&secret, infra) else {
+            return Ok(());
+        };
+        self.merge("credentials-protect", &secret, patch).await
     }
 
     /// Removes the finalizer from the credentials Secret of a cluster, and those of clusters that
@@ -281,6 +295,7 @@ impl ProtectedSecrets {
             return Ok(());
         };
         let key = ObjectKey::of(infra).with_name(name);
+        let _writing = self.writing.lock().await;
         let Some(secret) = self.cache.get_live(&key).await? else {
             return Ok(());
         };
@@ -330,11 +345,11 @@ impl ProtectedSecrets {
         patch: Value,
     ) -> Result<(), ReconcileError> {
         let key = ObjectKey::of(secret);
-        self.cache.remove(&key);
-        self.cache.insert(
-            &key,
-            fault::around(effect, self.writer.merge(secret, patch)).await?,
-        );
+        // The Secret stays in the cache meanwhile, because other clusters would each read it.
+        let written = fault::around(effect, self.writer.merge(secret, patch))
+            .await
+            .inspect_err(|_| self.cache.remove(&key))?;
+        self.cache.insert(&key, written);
         Ok(())
     }
 }

@@ -52,3 +52,23 @@ async fn keeps_deleted_credentials_for_20_seconds_whatever_the_wall_clock_shows(
     sleep(Duration::from_secs(15)).await;
     assert!(world.get::<Secret>("login").is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn clusters_that_share_credentials_write_them_in_turn() {
+    let world = World::new();
+    let names: Vec<_> = (2..=12).map(|host| format!("c{host}")).collect();
+    for (name, host) in names.iter().zip(2..) {
+        world.create_cluster(name, &format!("127.0.0.{host}"));
+    }
+    world.start();
+    let has_finalizers =
+        |count| protected(&world).filter(|login| login.finalizers().len() == count);
+    world.until("protected", || has_finalizers(12)).await;
+    for name in &names {
+        world.delete::<DCSCluster>(name);
+    }
+    world.until("released", || has_finalizers(1)).await;
+    let mut conflicts = world.conflicts.lock().clone();
+    conflicts.retain(|path| path.contains("/secrets/"));
+    assert_eq!(conflicts, [""; 0]);
+}

@@ -16,8 +16,9 @@ use dcs_controller::{
     },
     register,
 };
+use futures::TryFutureExt;
 use k8s_openapi::api::{core::v1::Secret, events::v1::Event};
-use kube::{Client, CustomResourceExt, Resource};
+use kube::{Client, CustomResourceExt, Resource, client::Body};
 use kube_model::{
     DeleteParams, ListParams, NumberedSources, Options, Patch, Server, Target, WriteParams,
     transport::HttpServer,
@@ -26,6 +27,7 @@ use manager::{Manager, Webhooks, testing};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tower::ServiceExt;
 
 use super::stub::{State, in_process};
 
@@ -36,6 +38,8 @@ pub const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 #[derive(Clone)]
 pub struct World {
     pub site: Arc<Mutex<State>>,
+    /// The path of each request that has failed on a conflict.
+    pub conflicts: Arc<Mutex<Vec<String>>>,
     server: Arc<Server>,
 }
 
@@ -88,6 +92,7 @@ impl World {
         }
         let world = Self {
             site: Arc::default(),
+            conflicts: Arc::default(),
             server,
         };
         let login = json!({
@@ -96,22 +101,27 @@ impl World {
             "authKey": "canary-password",
         });
         world.create::<Secret>(json!({"metadata": {"name": "login"}, "stringData": login}));
-        let infra = json!({"apiGroup": api::GROUP, "kind": "DCSCluster", "name": "c"});
-        world.create::<Cluster>(
-            json!({"metadata": {"name": "c"}, "spec": {"infrastructureRef": infra}}),
+        world.create_cluster("c", "127.0.0.1");
+        world
+    }
+
+    /// Creates a Cluster and its `DCSCluster`, with the credentials of all others.
+    pub fn create_cluster(&self, name: &str, host: &str) {
+        let infra = json!({"apiGroup": api::GROUP, "kind": "DCSCluster", "name": name});
+        self.create::<Cluster>(
+            json!({"metadata": {"name": name}, "spec": {"infrastructureRef": infra}}),
         );
-        let endpoint = json!({"host": "127.0.0.1", "port": 6443});
-        let labels = json!({labels::CLUSTER_NAME: "c"});
-        world.create::<DCSCluster>(json!({
-            "metadata": {"name": "c", "labels": labels, "ownerReferences": [owner("Cluster", "c")]},
+        let labels = json!({labels::CLUSTER_NAME: name});
+        let owners = [owner("Cluster", name)];
+        self.create::<DCSCluster>(json!({
+            "metadata": {"name": name, "labels": labels, "ownerReferences": owners},
             "spec": {
-                "controlPlaneLoadBalancer": {"type": "external", "host": "127.0.0.1", "port": 6443},
-                "controlPlaneEndpoint": endpoint,
+                "controlPlaneLoadBalancer": {"type": "external", "host": host, "port": 6443},
+                "controlPlaneEndpoint": {"host": host, "port": 6443},
                 "credentialSecretRef": {"name": "login"},
                 "networkType": "kube-ovn",
             },
         }));
-        world
     }
 
     /// Adds a kind to the management cluster.
@@ -121,10 +131,18 @@ impl World {
 
     /// Returns a manager of the provider without controllers.
     pub fn manager(&self) -> Manager {
-        let client = Client::new(
-            HttpServer::new(Arc::clone(&self.server), "v1.36.3"),
-            "default",
-        );
+        let server = HttpServer::new(Arc::clone(&self.server), "v1.36.3");
+        let conflicts = Arc::clone(&self.conflicts);
+        let counting = tower::service_fn(move |request: http::Request<Body>| {
+            let path = request.uri().path().to_owned();
+            let conflicts = Arc::clone(&conflicts);
+            server.clone().oneshot(request).inspect_ok(move |response| {
+                if response.status() == http::StatusCode::CONFLICT {
+                    conflicts.lock().push(path);
+                }
+            })
+        });
+        let client = Client::new(counting, "default");
         testing::manager(IDENTITY, client.clone(), client)
     }
 

@@ -110,6 +110,7 @@ impl ClusterReconciler {
         caches: &Caches,
         sites: &Sites,
         management: &Arc<ManagementCluster>,
+        protected: ProtectedSecrets,
         secret_checks: Enqueuer,
     ) -> Self {
         Self {
@@ -117,7 +118,7 @@ impl ClusterReconciler {
             writer: manager.writer(),
             events: manager.events(),
             secrets: manager.secrets(),
-            protected: ProtectedSecrets::new(manager, caches),
+            protected,
             secret_checks,
             status_delay: StatusDelay::new(manager.clock(), STATUS_DELAY),
             clock: manager.clock(),
