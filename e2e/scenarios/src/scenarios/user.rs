@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use environment::{Environment, backup, cluster::Shape, process::Process, providers::BACKUP, wait};
 use tokio::process::Command;
 use xtask::{manual::Step, progress::Progress};
@@ -82,8 +82,8 @@ impl<'a> User<'a> {
 
     /// Runs the first block of the manual that contains a text, and returns its output.
     pub async fn follow(&self, environment: &mut Environment, text: &str) -> Result<String> {
-        let page = page_with(text)?;
-        let step = manual::step_with(&page, text).context("no step")?;
+        let pages = pages()?;
+        let step = first_step_with(&pages, text)?;
         let output = self.run(environment, &self.commands_of(&step)).await?;
         step.check(&output)?;
         Ok(output)
@@ -98,9 +98,7 @@ impl<'a> User<'a> {
 
     /// Returns the first block of the manual that contains a text, with the user's values.
     pub fn commands(&self, text: &str) -> Result<String> {
-        let page = page_with(text)?;
-        let step = manual::step_with(&page, text).context("no step")?;
-        Ok(self.commands_of(&step))
+        Ok(self.commands_of(&first_step_with(&pages()?, text)?))
     }
 
     fn commands_of(&self, step: &Step<'_>) -> String {
@@ -172,13 +170,15 @@ impl<'a> User<'a> {
     }
 }
 
-/// Returns the first page that has a block with a text.
-fn page_with(text: &str) -> Result<String> {
-    for page in PAGES {
-        let page = manual::read(page)?;
-        if manual::step_with(&page, text).is_some() {
-            return Ok(page);
-        }
-    }
-    bail!("no block of the manual contains {text}")
+fn pages() -> Result<Vec<String>> {
+    PAGES.into_iter().map(manual::read).collect()
+}
+
+fn first_step_with<'a>(pages: &'a [String], text: &str) -> Result<Step<'a>> {
+    let mut steps = pages
+        .iter()
+        .filter_map(|page| manual::step_with(page, text));
+    steps
+        .next()
+        .with_context(|| format!("no block of the manual contains {text}"))
 }

@@ -55,8 +55,8 @@ async fn install(workstation: &Workstation<'_>, release: &Built) -> Result<()> {
     );
     workstation.run(&commands).await?;
     ensure!(
-        current_providers(workstation).await? < RELEASED.len(),
-        "the released bundle has installed the current providers"
+        current_providers(workstation).await? == 0,
+        "the released bundle has installed a current provider"
     );
     Ok(())
 }

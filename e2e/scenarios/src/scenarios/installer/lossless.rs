@@ -192,6 +192,7 @@ async fn full_etcd(workstation: &Workstation<'_>, records: &Records) -> Result<(
     records.delete_filling().await?;
     let page = manual::read("docs/rescue.md")?;
     let step = manual::step_with(&page, RESCUE).context("the page lacks the command")?;
+    ensure!(!step.expected.is_empty(), "the page shows no output");
     rescue_in_place(workstation, &step.expected).await
 }
 

@@ -249,15 +249,14 @@ impl Site<'_> {
             )
             .await?;
         let page = manual::read("docs/runbooks.md")?;
-        let search = manual::blocks(&page).find(|(_, block)| block.contains("size_estimate"));
-        let (_, search) = search.context("the runbook is missing")?;
+        let search = manual::step_with(&page, "size_estimate").context("the runbook is missing")?;
         let path = format!(
             "{}:/usr/bin:/bin",
             workstation.environment.toolchain.display()
         );
         wait::until_ok(TIMEOUT, async || {
             let mut bash = Command::new("bash");
-            bash.args(["-c", search])
+            bash.args(["-c", &search.commands])
                 .env("PATH", &path)
                 .env("KUBECONFIG", workstation.home.join("shop.kubeconfig"));
             let largest = process::output(&mut bash, None).await?;
