@@ -36,7 +36,8 @@ pub fn new(config: &Config) -> Result<Client> {
 }
 
 /// Repeats a read whose connection breaks before the response begins, as client-go does. When a
-/// virtual address moves, its new holder resets all open connections.
+/// virtual address moves, its new holder resets all open connections. An API server closes one
+/// without notice after a kubelet has refused a port-forward.
 #[derive(Clone, Default)]
 struct RepeatReads {
     retries: u32,
@@ -65,14 +66,17 @@ impl<R> Policy<Request<Body>, R, BoxError> for RepeatReads {
 
 /// A timeout or a refused connection does not count, so that an outage is reported at once.
 fn is_broken_connection(error: &(dyn Error + 'static)) -> bool {
-    iter::successors(Some(error), |error| cause_of(*error))
-        .filter_map(|cause| cause.downcast_ref::<io::Error>())
-        .any(|cause| {
-            matches!(
-                cause.kind(),
-                ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof
-            )
-        })
+    iter::successors(Some(error), |error| cause_of(*error)).any(|cause| {
+        let is_closed = cause
+            .downcast_ref::<hyper::Error>()
+            .is_some_and(hyper::Error::is_incomplete_message);
+        let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
+        let is_reset = matches!(
+            kind,
+            Some(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)
+        );
+        is_closed || is_reset
+    })
 }
 
 /// The `source` of an I/O error skips the error that it wraps, such as that of a TLS handshake.
@@ -100,8 +104,9 @@ mod tests {
         connections: u32,
     }
 
-    /// Sends a request to a server that resets its first connections.
-    async fn send(request: Builder, scheme: &str, resets: u32) -> Outcome {
+    /// Sends a request to a server that ends its first connections without an answer. It resets the
+    /// first one, closes the second one, and so on.
+    async fn send(request: Builder, scheme: &str, breaks: u32) -> Outcome {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("{scheme}://{}", listener.local_addr().unwrap());
@@ -112,10 +117,10 @@ mod tests {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 connections += 1;
                 assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
-                if connections <= resets {
-                    stream.set_zero_linger().unwrap();
-                } else {
+                if connections > breaks {
                     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+                } else if connections % 2 == 1 {
+                    stream.set_zero_linger().unwrap();
                 }
             }
         };
@@ -130,14 +135,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_read_outlasts_reset_connections() {
+    async fn a_read_outlasts_reset_and_closed_connections() {
         let outcome = send(Request::get("/api"), "http", 2).await;
         assert!(outcome.is_answered);
         assert_eq!(outcome.connections, 3);
     }
 
     #[tokio::test]
-    async fn repeats_a_reset_handshake_up_to_the_limit() {
+    async fn repeats_a_broken_handshake_up_to_the_limit() {
         let outcome = send(Request::get("/api"), "https", u32::MAX).await;
         assert!(!outcome.is_answered);
         assert_eq!(outcome.connections, 1 + READ_RETRIES);

@@ -192,7 +192,8 @@ async fn try_route(
 async fn wait_for_start(pods: &Api<Pod>, name: &str, query: &[u8]) -> Result<()> {
     let started = Instant::now();
     while let Err(error) = ask_until(Duration::ZERO, pods, name, OWN_PORT, query).await {
-        let status = pods.get(name).await?.status.unwrap_or_default();
+        let pod = pods.get(name).await.context("cannot read its Pod")?;
+        let status = pod.status.unwrap_or_default();
         let mut containers = status.container_statuses.into_iter().flatten();
         let state = containers.find_map(|container| container.state);
         let state = state.unwrap_or_default();
