@@ -194,8 +194,9 @@ fn share(interview: &mut Interview<'_>, options: &Init) -> Result<Share> {
         Question::new("share-directory", "Directory in which it is mounted here"),
         options.share_directory.as_deref(),
         |answer| {
-            ensure!(Path::new(answer).is_dir(), "{answer} is not a directory");
-            Ok(path::absolute(answer)?)
+            let directory = new::path_in(answer);
+            ensure!(directory.is_dir(), "{answer} is not a directory");
+            Ok(path::absolute(directory)?)
         },
     )?;
     Ok(Share {

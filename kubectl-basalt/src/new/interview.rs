@@ -1,5 +1,7 @@
 //! Gets each answer from its flag, from the only choice, or from the user.
 
+use std::{env, path::PathBuf};
+
 use anyhow::{Result, ensure};
 
 use crate::spelling;
@@ -66,6 +68,14 @@ impl<'a> Question<'a> {
             .or_else(numbered)
             .map_or(answer, String::as_str)
             .to_owned()
+    }
+}
+
+/// Returns the path in an answer. No shell has replaced its `~`.
+pub fn path_in(answer: &str) -> PathBuf {
+    match answer.strip_prefix("~/").zip(env::home_dir()) {
+        Some((rest, home)) => home.join(rest),
+        None => answer.into(),
     }
 }
 

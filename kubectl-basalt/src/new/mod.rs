@@ -13,7 +13,7 @@ use anyhow::Result;
 pub use self::{
     file::{Additions, indented, scalar},
     flags::Flags,
-    interview::{Ask, Interview, Question},
+    interview::{Ask, Interview, Question, path_in},
     model::Model,
     registry::Registry,
 };

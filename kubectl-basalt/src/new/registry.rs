@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::{
     flags::Flags,
-    interview::{Interview, Question},
+    interview::{Interview, Question, path_in},
 };
 use crate::images::ImageRegistry;
 
@@ -80,9 +80,25 @@ fn certificates(path: &str) -> Result<String> {
     if path.is_empty() {
         return Ok(String::new());
     }
-    let bytes = fs::read(path).with_context(|| format!("cannot read {path}"))?;
+    let bytes = fs::read(path_in(path)).with_context(|| format!("cannot read {path}"))?;
     let mut blocks = pki::split(&String::from_utf8_lossy(&bytes));
     blocks.retain(|block| block.starts_with("-----BEGIN CERTIFICATE-----"));
     ensure!(!blocks.is_empty(), "{path} has no certificate in PEM");
     Ok(blocks.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::env;
+
+    use super::*;
+
+    #[test]
+    fn finds_a_file_from_the_home_directory() {
+        let home = env::home_dir().unwrap();
+        let to_root = "../".repeat(home.components().count());
+        let answer = format!("~/{to_root}{}/Cargo.toml", env!("CARGO_MANIFEST_DIR"));
+        let error = certificates(&answer).unwrap_err().to_string();
+        assert!(error.ends_with("has no certificate in PEM"), "{error}");
+    }
 }

@@ -1,12 +1,12 @@
 //! The question for the SSH keys of a cluster.
 
-use std::{env, fs, path::PathBuf};
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
 use super::{
     flags::Flags,
-    interview::{Interview, Question},
+    interview::{Interview, Question, path_in},
 };
 
 /// Returns the public keys in the answer, or in the file that it names.
@@ -20,12 +20,7 @@ pub(super) fn keys(interview: &mut Interview<'_>, flags: &Flags) -> Result<Vec<S
             return parse(answer);
         }
         ensure!(!answer.contains("PRIVATE KEY"), PRIVATE);
-        let in_home = answer.strip_prefix("~/").zip(env::var_os("HOME"));
-        let path = in_home.map_or_else(
-            || answer.into(),
-            |(rest, home)| PathBuf::from(home).join(rest),
-        );
-        let bytes = fs::read(&path).with_context(|| format!("cannot read {answer}"))?;
+        let bytes = fs::read(path_in(answer)).with_context(|| format!("cannot read {answer}"))?;
         let keys = parse(&String::from_utf8_lossy(&bytes))?;
         ensure!(!keys.is_empty(), "{answer} has no key");
         Ok(keys)
