@@ -54,7 +54,7 @@ impl Adapter {
         let found = deployments
             .list(&ListParams::default().labels(PROVIDER))
             .await;
-        let found = found.context("cannot list Deployments")?;
+        let found = found.context("cannot list Deployments to find the DCS provider")?;
         let containers = |deployment: &Deployment| {
             Some(
                 deployment

@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use hyper_util::client::legacy;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Api;
 use tokio::time::{Instant, sleep};
 
 use super::{read::Connection, terminal::Lines};
@@ -40,7 +42,9 @@ fn is_outage(error: &kube::Error) -> bool {
 /// Fails if the cluster does not answer. A command that can do without some objects would otherwise
 /// report that once for each kind.
 pub async fn probe(client: &kube::Client) -> kube::Result<()> {
-    match client.apiserver_version().await {
+    // An API server without etcd still tells its version.
+    let namespaces = Api::<Namespace>::all(client.clone());
+    match namespaces.get("kube-system").await {
         Err(error) if is_unanswered(&error) => Err(error),
         _ => Ok(()),
     }
@@ -87,7 +91,8 @@ fn unanswered(error: &anyhow::Error, address: &str) -> anyhow::Error {
          - This computer lacks a route or a proxy to that address.\n\
          - Half of the control plane VMs or more do not run, as after a power cut.\n\
          - The VMs run, but neither keepalived nor a load balancer serves the address.\n\
-         Follow the runbook \"Management cluster that does not answer\".",
+         For the installer's cluster, `basalt-install rescue` finds the cause, and asks before it acts.\n\
+         Otherwise, follow the runbook \"Management cluster that does not answer\".",
         error.root_cause()
     )
 }
@@ -113,6 +118,20 @@ mod tests {
         Err(kube::Error::Api(
             Status::failure("", "").with_code(code).boxed(),
         ))
+    }
+
+    #[tokio::test]
+    async fn probes_etcd_and_needs_no_right() {
+        for (code, is_answered) in [(403, true), (504, false)] {
+            let service = tower::service_fn(move |request: http::Request<_>| {
+                let needs_etcd = request.uri().path().starts_with("/api/v1/");
+                let status = if needs_etcd { code } else { 200 };
+                let response = http::Response::builder().status(status);
+                std::future::ready(response.body(kube::client::Body::empty()))
+            });
+            let client = kube::Client::new(service, "default");
+            assert_eq!(probe(&client).await.is_ok(), is_answered, "{code}");
+        }
     }
 
     #[test]
