@@ -7,6 +7,7 @@
 mod conditions;
 mod control_plane;
 mod cure;
+mod pause;
 mod site;
 mod version;
 
@@ -208,6 +209,9 @@ impl Explainer<'_> {
         if view.object.data.pointer("/spec/paused") == Some(&true.into()) {
             return vec![self.paused(view)];
         }
+        if let Some(resuming) = self.resuming(view) {
+            return vec![resuming];
+        }
         let mut found = self.infrastructure_findings(view);
         let site_reasons = found
             .iter()
@@ -353,19 +357,6 @@ impl Explainer<'_> {
         let causes = self.control_plane_causes(group);
         found.retain(|finding| !causes.iter().any(|cause| cause.explains(finding, group)));
         found.extend(causes);
-    }
-
-    /// Reports a paused Cluster, also before core Cluster API has set its condition.
-    fn paused(&self, view: &ClusterView<'_>) -> Finding {
-        let condition = condition(view.object, "Paused").filter(|paused| paused.status == "True");
-        let condition = condition.unwrap_or(Condition {
-            type_: "Paused",
-            status: "True",
-            reason: "Paused",
-            message: "spec.paused is true",
-            since: None,
-        });
-        self.finding(view.object, &condition, last_change(view.object))
     }
 
     /// Reports a failed connection and health checks at their limit, for a cluster in which no

@@ -118,8 +118,8 @@ pub(super) const IN_PROGRESS: &[&str] = &[
 
 /// Reason of a call that the site refuses until a person acts.
 pub(super) const SITE_REFUSED: &str = "SiteRefused";
-/// Time within which a provider reports the first condition of a new object.
-const FIRST_REPORT: SignedDuration = SignedDuration::from_mins(2);
+/// Time within which a provider reports on a new or resumed object.
+pub(super) const FIRST_REPORT: SignedDuration = SignedDuration::from_mins(2);
 
 /// Returns whether a finding is about a Node, pod or etcd member that was seen to fail, which needs
 /// the API server of the workload cluster.

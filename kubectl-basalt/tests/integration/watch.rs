@@ -80,6 +80,23 @@ fn ends_only_when_every_controller_has_seen_the_change() {
 }
 
 #[test]
+fn a_resumed_cluster_is_not_blocked_by_an_outdated_pause() {
+    fn resume(all: &mut [Value], minutes_ago: i64) {
+        let time = Timestamp::from_second(-60 * minutes_ago).unwrap();
+        all[0]["metadata"]["managedFields"] = json!([{"time": time}]);
+        let paused = json!([{"type": "Paused", "status": "True", "reason": "Paused"}]);
+        all[1]["status"]["conditions"] = paused;
+    }
+    let is_blocked = |change| verdicts(change).contains(&Verdict::Final);
+    assert!(!is_blocked(|all| resume(all, 0)));
+    assert!(is_blocked(|all| resume(all, 5)));
+    assert!(is_blocked(|all| {
+        resume(all, 0);
+        all[1]["metadata"]["annotations"] = json!({"cluster.x-k8s.io/paused": ""});
+    }));
+}
+
+#[test]
 fn the_topology_does_not_block_a_deletion() {
     let deleting = verdicts(|all| {
         all[0]["metadata"]["deletionTimestamp"] = json!(Timestamp::UNIX_EPOCH);
