@@ -174,7 +174,7 @@ DCSCluster:
     CredentialsInvalid: &credentials-invalid
       waits: user
       cause: The site refuses the user or the password, or the Secret is incomplete.
-      cure: Correct the Secret with the site's credentials. The provider tries the changed Secret immediately.
+      cure: Correct authUser and authKey in the site's Secret. For the installer's cluster, `basalt-install up` does that.
     LockedOut: &locked-out
       waits: user
       cause: The site has locked the user after wrong passwords.
@@ -231,7 +231,7 @@ DCSCluster:
       cause: The provider cannot read the claims of the workload cluster, or their volumes at the site.
     VolumesWaiting:
       waits: user
-      cause: Volumes for pods cannot be created, attached, expanded or deleted.
+      cause: At least one volume for a pod cannot be created, attached, expanded or deleted.
       cure: Follow the message. In the workload cluster, the Events of each claim have its cause too.
   WorkerAntiAffinityReady:
     WorkerAntiAffinityReady: Workers with the anti-affinity annotation run on different hosts.

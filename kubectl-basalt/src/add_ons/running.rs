@@ -157,7 +157,7 @@ impl fmt::Display for Observed {
         let Self { name, message, .. } = self;
         match self.state {
             State::Installed => write!(formatter, "{name} is installed"),
-            State::Starting => write!(formatter, "{name} is starting: {message}"),
+            State::Starting => write!(formatter, "{name} is not ready: {message}"),
             State::NotRunning => write!(formatter, "{name} DOES NOT RUN: {message}"),
             State::Unknown => write!(formatter, "whether {name} runs is not known: {message}"),
         }

@@ -127,10 +127,7 @@ pub async fn run(options: &Options, sessions: &Sessions) -> Result<(), String> {
     print(&if imported {
         format!("VM template {name} ({urn}) is ready.")
     } else {
-        format!(
-            "VM template {name} ({urn}) was imported before. For changed files, delete it or set \
-             --name."
-        )
+        format!("VM template {name} ({urn}) was imported before, and is left as it is.")
     });
     Ok(())
 }

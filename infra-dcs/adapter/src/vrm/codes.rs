@@ -100,11 +100,14 @@ pub fn error(code: &str, status: u16, message: &str) -> MachineError {
         cure = table::action(code).map(str::to_owned);
     }
     if let Some(cure) = cure {
-        error.message = format!(
-            "{}. {}",
-            message.trim_end_matches('.'),
-            cure.trim_end_matches('.')
-        );
+        let message = message.trim_end_matches('.');
+        let cure = cure.trim_end_matches('.');
+        // An English site can have the same words for the meaning.
+        error.message = if cure.starts_with(message) {
+            cure.to_owned()
+        } else {
+            format!("{message}. {cure}")
+        };
     }
     if !code.is_empty() {
         error = error.with_code(code);

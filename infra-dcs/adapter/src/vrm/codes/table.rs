@@ -888,6 +888,8 @@ mod tests {
                     let explains = error.message.contains(row.meaning)
                         && error.message.contains(row.action.trim_end_matches('.'));
                     assert!(explains || !error.needs_person(), "{error}");
+                    let english = super::super::error(code, 400, row.meaning);
+                    assert!(english.message.matches(row.meaning).count() <= 1, "{code}");
                 }
             }
         }

@@ -94,9 +94,8 @@ pub(super) fn evaluate_login(result: &LoginResult) -> (ConditionUpdate, Duration
                     _ => ClusterReason::CredentialsInvalid,
                 };
                 let message = format!(
-                    "the site refused the login with Secret {secret}: {error}; correct the \
-                     Secret. Until it changes, logins are delayed so that the account is not \
-                     locked"
+                    "the site refused the login with Secret {secret}: {error}. Until the Secret \
+                     changes, logins are delayed so that the account is not locked"
                 );
                 (refused(reason, message), MISSING)
             }

@@ -372,11 +372,13 @@ fn release<'a>(subject: Subject<'_>) -> Option<Next<'a>> {
         .then_some(Next::Write(Write::RemoveFinalizer))
 }
 
-/// A volume of another cluster gets the same message as one that does not exist.
+/// A volume of another cluster gets the same message as one that does not exist. The message can
+/// outlast the claim, so it names the `PersistentVolume`: a new claim has the same name.
 fn missing<'a>(bound: &PersistentVolume) -> Next<'a> {
     Next::Blocked(format!(
-        "the site has no volume {} of this cluster; if it was renamed, undo that, and if it was \
-         deleted, replace the claim",
-        bound.handle()
+        "the site has no volume {} of this cluster; if it was renamed, undo that; if it was \
+         deleted, its data is lost, so replace the claim if it still has PersistentVolume {}",
+        bound.handle(),
+        Subject::Volume(bound).name()
     ))
 }

@@ -239,6 +239,22 @@ fn with_attachment(volume: &str, metadata: &Value) -> Objects {
     objects
 }
 
+#[test]
+fn the_advice_for_a_lost_volume_does_not_fit_a_new_claim() {
+    let mut objects = with_attachment("0", &json!({}));
+    let lost = json!({
+        "metadata": {"name": "pvc-lost"},
+        "spec": {"csi": {"volumeHandle": "gone"}},
+        "status": {"phase": "Bound"},
+    });
+    objects.volumes = with_volumes(&json!([lost])).volumes;
+    let found = decision(&objects, &Value::Null);
+    assert!(
+        found.contains("still has PersistentVolume pvc-lost"),
+        "{found}"
+    );
+}
+
 #[rstest]
 #[case(2, 179, "Some(Call(Detach")]
 #[case(3, 0, "Some(Write(RemoveFinalizer")]
