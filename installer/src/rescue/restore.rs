@@ -80,7 +80,6 @@ pub async fn run(
                 before_confirmation().await?;
                 let confirm = Patch::Merge(json!({"spec": {"confirm": plan.id}}));
                 api.patch(NAME, &PatchParams::default(), &confirm).await?;
-                "The provider's plan is the confirmed one".clone_into(&mut message);
             }
         }
         if message != last {
@@ -91,9 +90,10 @@ pub async fn run(
         match (phase, is_blocked, is_lasting) {
             (Phase::Planning, true, true) => return Ok(Outcome::Refused(message)),
             (Phase::Planning, true, false) => {}
-            (_, _, false) => screen.detail(&format!("{phase:?}: {message}")),
+            (_, _, false) => screen.detail(&progress(phase, is_blocked, &message)),
             (_, _, true) => screen.detail(&format!(
-                "Still waiting. To read or edit EtcdRestore {NAME}:\nexport KUBECONFIG={}",
+                "Still waiting: {message}\nTo read or edit EtcdRestore {NAME}:\n\
+                 export KUBECONFIG={}",
                 shell_word(&temporary.kubeconfig)
             )),
         }
@@ -103,6 +103,16 @@ pub async fn run(
             UNCHANGED_LIMIT
         };
         ensure!(since.elapsed() < limit, "{message}");
+    }
+}
+
+/// Describes a short wait. The provider's message has advice for a wait that does not end, which
+/// would do harm during a normal one.
+fn progress(phase: Phase, is_blocked: bool, message: &str) -> String {
+    if is_blocked {
+        format!("{phase:?}: {message}")
+    } else {
+        format!("{phase:?}")
     }
 }
 
@@ -125,6 +135,12 @@ fn unconfirmed_harm(plan: &Plan, rescue: &Rescue) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_normal_wait_has_no_advice() {
+        let lines = [false, true].map(|blocked| progress(Phase::Fencing, blocked, "delete it"));
+        assert_eq!(lines, ["Fencing", "Fencing: delete it"]);
+    }
 
     #[test]
     fn a_repair_deletes_only_confirmed_machines() {

@@ -180,10 +180,14 @@ pub fn proposal(facts: &Facts, way: &Way) -> String {
             "Compact and defragment etcd, and let it accept writes again:".to_owned(),
             vec!["KEPT      all objects, and all machines".to_owned()],
         ),
-        Way::Replace(lost) => (
-            "Replace the machines without a VM:".to_owned(),
-            replaced(lost),
-        ),
+        Way::Replace(lost) => {
+            let names = lost.iter().map(|name| format!("REPLACED  Machine {name}"));
+            let note = "NOTE      a site deletes attached volumes with their VM, and this brings none back";
+            (
+                "Replace the Machines whose VMs the site does not list:".to_owned(),
+                names.chain([note.to_owned()]).collect(),
+            )
+        }
         Way::FromOutside(rescue) if rescue.is_restore() => restore(facts, rescue),
         Way::FromOutside(repair) => {
             let data = [

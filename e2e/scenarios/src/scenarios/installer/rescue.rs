@@ -206,7 +206,11 @@ async fn power_cut(workstation: &Workstation<'_>) -> Result<()> {
 async fn lost_workers(workstation: &Workstation<'_>) -> Result<()> {
     let control_plane = vms(workstation, "prod-cp", "id").await?;
     delete_in_portal(workstation, &vms(workstation, "prod-worker", "name").await?).await?;
-    workstation.run(RESCUE).await?;
+    let output = workstation.run(RESCUE).await?;
+    ensure!(
+        output.contains("attached volumes"),
+        "the proposal does not mention lost volumes"
+    );
     ensure!(
         vms(workstation, "prod-cp", "id").await? == control_plane,
         "a control plane VM was replaced"
