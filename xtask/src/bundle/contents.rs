@@ -25,6 +25,12 @@ use crate::{
 
 const CLUSTER_API: &str = "kubernetes-sigs/cluster-api";
 const CORE_COMPONENTS: &str = "core-components.yaml";
+const README: &str = "\
+# Basalt
+
+To install a site, follow [docs/first-cluster.md](docs/first-cluster.md) from step 2. To upgrade one, follow
+[Use a later bundle](docs/installer.md#use-a-later-bundle). [docs/SUMMARY.md](docs/SUMMARY.md) lists all pages of the manual.
+";
 
 /// A bundle that is being put together.
 pub struct Contents {
@@ -134,7 +140,8 @@ impl Contents {
             "examples",
         ]);
         copy.args(COMPONENTS.map(|component| format!("{}/CHANGELOG.md", component.name)));
-        command::output(copy.arg(&self.root)).map(drop)
+        command::output(copy.arg(&self.root))?;
+        Ok(fs::write(self.root.join("README.md"), README)?)
     }
 
     fn add_provider(&mut self, release: &Path, provider: &Provider) -> Result<()> {

@@ -16,6 +16,9 @@ use xtask::{
     repository::CLASS_FILE,
 };
 
+/// A cluster of 1.36 needs this etcd before its upgrade to 1.37, but no kubeadm names it.
+const ETCD_BEFORE_1_37: &str = "registry.k8s.io/etcd:3.6.16-0";
+
 /// What the images are for, besides the manifests in the bundle.
 pub struct Request<'a> {
     pub release: &'a Path,
@@ -33,8 +36,11 @@ pub struct Image {
 
 /// Writes the directory `images` of a bundle that has the plugin and the manifests.
 pub fn save(request: &Request<'_>, root: &Path, work: &Path, stage: &Stage) -> Result<Vec<Image>> {
-    let containers: Vec<_> = request
-        .further
+    let mut further: Vec<_> = request.further.iter().map(String::as_str).collect();
+    if request.kubernetes.starts_with("v1.37.") {
+        further.push(ETCD_BEFORE_1_37);
+    }
+    let containers: Vec<_> = further
         .iter()
         .map(|image| json!({"image": image}))
         .collect();

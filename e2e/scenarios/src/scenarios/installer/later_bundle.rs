@@ -111,6 +111,11 @@ async fn upgrade(workstation: &Workstation<'_>) -> Result<()> {
         current_providers(workstation).await? == RELEASED.len(),
         "a provider is not upgraded"
     );
+    let images = fs::read_to_string(workstation.home.join("basalt-bundle/images/images.json"))?;
+    ensure!(
+        images.contains("/etcd:3.6.16-0"),
+        "the bundle lacks the etcd with which the upgrade of Kubernetes begins"
+    );
     // The plan ends with 0 only if the file changes nothing.
     let commands = "kubectl basalt plan --filename prod/cluster.yaml
         kubectl apply --filename prod/cluster.yaml
