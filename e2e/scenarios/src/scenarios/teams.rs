@@ -71,7 +71,12 @@ pub async fn run(
     other
         .follow(
             environment,
-            &["kind: DCSClusterIdentity", "create rolebinding", "new shop"],
+            &[
+                "kind: DCSClusterIdentity",
+                "create rolebinding",
+                "identity-blue",
+                "new shop",
+            ],
             progress,
         )
         .await?;
