@@ -46,6 +46,7 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         .await?;
     let data = Client::new(first)?.responses().await?;
     check_provisioner(environment, shape).await?;
+    follow_manual(environment, shape, progress).await?;
     stage.done(first.to_string());
 
     let stage = progress.stage("another address, and an upgrade of the add-on");
@@ -94,6 +95,20 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
 
     power_off_announcer(environment, shape, &client, progress).await?;
     steps::delete(environment, shape, progress).await
+}
+
+/// Creates the claim and the pod of `docs/storage.md`, and deletes them.
+async fn follow_manual(
+    environment: &mut Environment,
+    shape: &Shape,
+    progress: &Progress,
+) -> Result<()> {
+    let user = User::new(environment, shape, progress)?;
+    user.follow(environment, "storageClassName: local-path")
+        .await?;
+    let delete = ["delete", "pod,persistentvolumeclaim", "notes", "--now"];
+    let kubectl = Kubectl::new(environment, shape).await?;
+    kubectl.run(&delete, None).await.map(drop)
 }
 
 /// A node without the disk gets no volume, and a deleted claim leaves nothing on the disk.

@@ -63,6 +63,10 @@
   skip: The build takes minutes. The scenarios with QEMU guests run it with `--soak`.
 - page: docs/air-gap.md
   skip: The commands need real nodes and a registry. The scenario "without internet access" runs them.
+- page: docs/storage.md
+  skip: The commands need real nodes. The scenario "a first workload" runs them.
+- page: docs/gitops.md
+  skip: The command needs Flux. The scenario with Flux runs it.
 - page: docs/registry.md
   skip: The commands need a registry. The scenario with Velero runs them for its images.
 - page: docs/backup.md

@@ -1,5 +1,4 @@
-//! A user who runs the commands of the manual for backups, restores, rotations, upgrades, teams and
-//! sites without internet access.
+//! A user who runs commands of the manual for the cluster of a scenario.
 
 use std::{
     collections::BTreeMap,
@@ -15,13 +14,15 @@ use xtask::{manual::Step, progress::Progress};
 
 use super::manual;
 
-const PAGES: [&str; 6] = [
+const PAGES: [&str; 8] = [
     "docs/backup.md",
     "docs/runbooks.md",
     "docs/credentials.md",
     "docs/teams.md",
     "docs/air-gap.md",
     "docs/upgrade.md",
+    "docs/storage.md",
+    "docs/gitops.md",
 ];
 
 pub struct User<'a> {

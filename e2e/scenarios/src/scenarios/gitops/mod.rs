@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use xtask::{progress::Progress, repository};
 
 use self::flux::Flux;
+use super::user::User;
 use crate::invariants;
 
 const RELEASE_ENTRIES: &str = "infrastructure.cluster.x-k8s.io/release-entries";
@@ -43,6 +44,8 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     let stage = progress.stage("Flux: create");
     let revision = flux.commit(&objects).await?;
     stage.done(applied(environment, &shape, &flux, &revision).await?);
+    let user = User::new(environment, &shape, progress)?;
+    user.follow(environment, "get kustomizations").await?;
 
     let stage = progress.stage("Flux: upgrade");
     shape.version = versions::patch_after(&shape.version)?;
