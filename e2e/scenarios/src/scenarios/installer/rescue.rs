@@ -133,7 +133,8 @@ async fn lost_kubeconfig(workstation: &Workstation<'_>) -> Result<()> {
         ))
     };
     let before = state().await?;
-    let moved = json!({"stringData": {"mediaShare": "old.invalid:/a"}});
+    // The hosts use CIFS. An address of NFS would be another way, which `up` keeps.
+    let moved = json!({"stringData": {"mediaShare": "//old.invalid/a"}});
     workstation
         .kubectl(&format!("patch secret dcs-credentials --patch={moved}"))
         .await?;

@@ -17,6 +17,7 @@ use environment::{
     process::{self, path_flag},
     wait,
 };
+use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{paths, progress::Progress, releases::Built};
@@ -27,6 +28,7 @@ use super::{
 };
 use crate::scenarios::{
     manual, minio,
+    outages::text,
     private_registry::{self, Login, Registry},
 };
 
@@ -84,8 +86,7 @@ impl<'a> Workstation<'a> {
         chown(&home, Some(USER), Some(USER))?;
         let share = environment.dir.join("share");
         fs::create_dir_all(&share)?;
-        // An earlier scenario has used the same name for its cluster.
-        paths::remove_directory(&share.join("backups"))?;
+        remove_earlier_installation(environment, &share).await?;
         chown(&share, Some(65532), Some(USER))?;
         fs::set_permissions(&share, Permissions::from_mode(0o775))?;
         fs::write(dir.join("login.sh"), include_str!("login.sh"))?;
@@ -294,6 +295,28 @@ pub async fn ensure_no_processes() -> Result<()> {
     .await
 }
 
+/// The scenarios of an environment use the same name for their cluster. Each must import the node
+/// image itself, and must not fail because an earlier one has failed and left its VMs.
+async fn remove_earlier_installation(environment: &Environment, share: &Path) -> Result<()> {
+    paths::remove_directory(&share.join("backups"))?;
+    let vms = environment.site.control("vms").await?;
+    for vm in vms.as_array().into_iter().flatten() {
+        let name = text(vm, "name")?;
+        if name.starts_with("prod-") || is_imported_template(name) {
+            let path = format!("vms/{name}");
+            environment
+                .site
+                .request(Method::DELETE, &path, &json!({}))
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+fn is_imported_template(name: &str) -> bool {
+    name.starts_with(NODE_IMAGE) && name.ends_with("-sandbox")
+}
+
 /// Lists VMs, volumes, rules and boot media. What `down` keeps is left out.
 async fn site_objects(environment: &Environment) -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
@@ -309,7 +332,7 @@ async fn site_objects(environment: &Environment) -> Result<BTreeSet<String>> {
         {
             let name = object["name"].as_str().unwrap_or_default();
             let id = object["id"].as_str().unwrap_or(name);
-            if name.starts_with(NODE_IMAGE) && name.ends_with("-sandbox") {
+            if is_imported_template(name) {
                 templates.push(id.to_owned());
             } else if !templates.iter().any(|template| name.starts_with(template)) {
                 found.insert(format!("{kind} {id}"));
