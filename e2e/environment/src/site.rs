@@ -137,6 +137,17 @@ impl Site {
         }
     }
 
+    /// Deletes a VM and its disks, as a user of the portal could.
+    pub async fn delete_vm(&self, name: &str) -> Result<()> {
+        self.request(
+            reqwest::Method::DELETE,
+            &format!("vms/{name}"),
+            &serde_json::json!({}),
+        )
+        .await
+        .map(drop)
+    }
+
     /// Reads a document of the control API, for example `vms`, `volumes`, `files` or `audit`.
     pub async fn control(&self, what: &str) -> Result<Value> {
         let answer = self

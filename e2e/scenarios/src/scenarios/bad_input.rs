@@ -161,10 +161,7 @@ impl Manifests<'_> {
         spec["location"]["name"] = json!("new-folder");
         spec["vmConfig"]["portGroupName"] = json!("new-port-group");
         spec["vmConfig"]["cdRomDatastoreName"] = json!("new-datastore");
-        self.environment
-            .site
-            .request(Method::DELETE, "vms/basalt-node", &json!({}))
-            .await?;
+        self.environment.site.delete_vm("basalt-node").await?;
         steps::apply_as_user(self.environment, &[template]).await?;
         self.reported(DCS_MACHINE, &pool, TIMEOUT).await?;
         self.reported(MACHINE, &pool, TIMEOUT).await?;

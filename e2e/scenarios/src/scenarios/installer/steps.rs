@@ -4,7 +4,6 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use environment::{mirror::Mirror, wait};
-use reqwest::Method;
 use serde_json::json;
 
 use super::workstation::Workstation;
@@ -45,11 +44,7 @@ pub async fn vms(workstation: &Workstation<'_>, prefix: &str, field: &str) -> Re
 
 pub async fn delete_in_portal(workstation: &Workstation<'_>, names: &[String]) -> Result<()> {
     for name in names {
-        workstation
-            .environment
-            .site
-            .request(Method::DELETE, &format!("vms/{name}"), &json!({}))
-            .await?;
+        workstation.environment.site.delete_vm(name).await?;
     }
     Ok(())
 }

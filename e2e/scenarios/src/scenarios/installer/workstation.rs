@@ -17,7 +17,6 @@ use environment::{
     process::{self, path_flag},
     wait,
 };
-use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use xtask::{paths, progress::Progress, releases::Built};
@@ -303,11 +302,7 @@ async fn remove_earlier_installation(environment: &Environment, share: &Path) ->
     for vm in vms.as_array().into_iter().flatten() {
         let name = text(vm, "name")?;
         if name.starts_with("prod-") || is_imported_template(name) {
-            let path = format!("vms/{name}");
-            environment
-                .site
-                .request(Method::DELETE, &path, &json!({}))
-                .await?;
+            environment.site.delete_vm(name).await?;
         }
     }
     Ok(())

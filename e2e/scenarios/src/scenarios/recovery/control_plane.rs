@@ -4,8 +4,6 @@ use std::fs;
 
 use anyhow::Result;
 use environment::{Environment, steps::run_on};
-use reqwest::Method;
-use serde_json::json;
 
 use crate::scenarios::{nodes, user::User};
 
@@ -18,10 +16,7 @@ pub async fn control_plane_vms(environment: &Environment, user: &User<'_>) -> Re
 /// Deletes all control plane VMs at the site but the first ones.
 pub async fn lose_vms(environment: &Environment, user: &User<'_>, left: usize) -> Result<()> {
     for name in &control_plane_vms(environment, user).await?[left..] {
-        environment
-            .site
-            .request(Method::DELETE, &format!("vms/{name}"), &json!({}))
-            .await?;
+        environment.site.delete_vm(name).await?;
     }
     Ok(())
 }
