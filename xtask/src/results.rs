@@ -10,6 +10,15 @@ pub const CHECK_OF_RIGHTS: &str = "providers use all their rights, and need no o
 /// Environment variable with a regular expression that selects a part of Kubernetes' own tests.
 pub const CONFORMANCE_FOCUS: &str = "BASALT_CONFORMANCE_FOCUS";
 
+/// Environment variable with the names of the only cases that a scenario runs.
+pub const CASES: &str = "BASALT_CASE";
+
+/// Environment variable with the minutes for which a scenario draws new rounds.
+pub const MINUTES: &str = "BASALT_MINUTES";
+
+/// The duration without [`MINUTES`], and the shortest one that counts as a result.
+pub const DEFAULT_MINUTES: u64 = 60;
+
 /// How a scenario, or a group of other tests, has ended.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]

@@ -2,8 +2,12 @@
 
 use std::{env, process::ExitCode, time::Duration};
 
-use anyhow::{Result, ensure};
-use xtask::{fleet::name, progress::Progress, results::CONFORMANCE_FOCUS};
+use anyhow::{Result, bail};
+use xtask::{
+    fleet::name,
+    progress::Progress,
+    results::{CASES, CONFORMANCE_FOCUS, DEFAULT_MINUTES, MINUTES},
+};
 
 use super::{
     host_programs,
@@ -41,10 +45,9 @@ impl Standing<'_> {
 
 /// Runs one tier at a time, so that no scenario fails because another tier takes the CPU.
 pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
-    ensure!(
-        env::var_os(CONFORMANCE_FOCUS).is_none(),
-        "unset {CONFORMANCE_FOCUS}, or use --soak: --all records only whole scenarios"
-    );
+    if let Some(variable) = shortening_variable(|variable| env::var(variable).ok()) {
+        bail!("unset {variable}, or use --soak: --all records only whole scenarios");
+    }
     let journal = Journal::open()?;
     progress.line(format!("The results go to {}.", journal.file.display()));
     let due = due(standings(&journal)?, options);
@@ -85,6 +88,17 @@ pub fn run(options: &Options, progress: &Progress) -> Result<ExitCode> {
     } else {
         ExitCode::SUCCESS
     })
+}
+
+/// Returns an environment variable whose value makes scenarios leave out a part.
+fn shortening_variable(value_of: impl Fn(&str) -> Option<String>) -> Option<&'static str> {
+    let minutes = value_of(MINUTES).and_then(|text| text.parse::<u64>().ok());
+    if minutes.is_some_and(|minutes| minutes < DEFAULT_MINUTES) {
+        return Some(MINUTES);
+    }
+    [CASES, CONFORMANCE_FOCUS]
+        .into_iter()
+        .find(|variable| value_of(variable).is_some())
 }
 
 fn run_scope(tiers: &Tiers<'_>) -> Result<Tally> {
@@ -211,6 +225,18 @@ mod tests {
         assert_eq!(due(&["--filter=ent"]), "current recent");
         assert_eq!(due(&["--filter=ent", "--minutes=5"]), "recent");
         assert_eq!(due(&["--tier=node"]), "");
+    }
+
+    #[test]
+    fn records_no_shortened_scenario() {
+        let refused = |name: &str, value: &str| {
+            shortening_variable(|variable| (variable == name).then(|| value.to_owned()))
+        };
+        assert_eq!(refused(CASES, "Rollback"), Some(CASES));
+        assert_eq!(refused(CONFORMANCE_FOCUS, "DNS"), Some(CONFORMANCE_FOCUS));
+        assert_eq!(refused(MINUTES, "59"), Some(MINUTES));
+        assert_eq!(refused(MINUTES, "60"), None);
+        assert_eq!(refused("BASALT_SEED", "7"), None);
     }
 
     #[test]
