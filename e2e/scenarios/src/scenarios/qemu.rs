@@ -124,6 +124,7 @@ pub async fn node_image(
     shape: &Shape,
     progress: &Progress,
 ) -> Result<()> {
+    let selection = kubernetes_tests::Selection::find(progress).await?;
     let mirror = Mirror::start(environment.network).await?;
     let mut objects = boot_node_image(environment, shape, &mirror, progress).await?;
     let control_plane = shape.first_control_plane_node();
@@ -180,7 +181,7 @@ pub async fn node_image(
             Case::Workloads => {
                 // One test at a time: with three, a pod on one emulated CPU can miss the five
                 // minutes that a test allows.
-                kubernetes_tests::check_selection(environment, shape, 1, progress).await?;
+                selection.check(environment, shape, 1, progress).await?;
             }
         }
         stage.done("");

@@ -41,7 +41,7 @@ selection:
 - Secrets should be consumable from pods in volume as non-root with defaultMode and fsGroup set
 - Variable Expansion should allow substituting values in a volume subpath
 # Logs and exec
-- Ephemeral Containers [NodeConformance] will start an ephemeral container
+- Ephemeral Containers will start an ephemeral container
 - busybox command in a pod should print the output to logs
 - Pods should support remote command execution over websockets
 - Pods should support retrieving logs from the container over websockets

@@ -74,11 +74,8 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     let focus = env::var(CONFORMANCE_FOCUS).unwrap_or_default();
     let focus = Regex::new(&focus).context(CONFORMANCE_FOCUS)?;
     let results = Mutex::new(Results::open(results_file(shape)?)?);
-    steps::create(environment, shape, progress).await?;
-
     let lists = Lists::read()?;
-    let suite = Suite::new(environment, shape, progress).await?;
-    let names = suite.names().await?;
+    let names = suite::names(progress).await?;
     let excluded = lists
         .excluded
         .iter()
@@ -96,6 +93,8 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
             .filter(|test| focus.is_match(test) && !results.lock().has_passed(test))
     };
 
+    steps::create(environment, shape, progress).await?;
+    let suite = Suite::new(environment, shape, progress).await?;
     let (serial, others): (Vec<_>, Vec<_>) = pending().partition(|test| test.contains("[Serial]"));
     let (waiting, parallel): (Vec<_>, Vec<_>) = others
         .into_iter()
@@ -128,29 +127,39 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     steps::delete(environment, shape, progress).await
 }
 
-/// Runs quick tests for which one worker is enough. Each must pass at its first attempt.
-pub async fn check_selection(
-    environment: &Environment,
-    shape: &Shape,
-    processes: usize,
-    progress: &Progress,
-) -> Result<()> {
-    let stage = progress.stage("selected conformance tests");
-    let suite = Suite::new(environment, shape, progress).await?;
-    let names = suite.names().await?;
-    let tests = Lists::read()?
-        .selection
-        .iter()
-        .map(|text| find(&names, text))
-        .collect::<Result<Vec<_>>>()?;
-    let failures = failures(&suite.run("selection", &tests, processes).await?);
-    ensure!(
-        failures.is_empty(),
-        "conformance tests have failed:\n{}",
-        failures.join("\n")
-    );
-    stage.done(format!("{} passed", tests.len()));
-    Ok(())
+/// Quick tests for which one worker is enough.
+pub struct Selection(Vec<String>);
+
+impl Selection {
+    /// Finds the tests. A version of Kubernetes can rename them, so a long scenario calls this at
+    /// its start.
+    pub async fn find(progress: &Progress) -> Result<Self> {
+        let names = suite::names(progress).await?;
+        let texts = Lists::read()?.selection;
+        let tests = texts.iter().map(|text| Ok(find(&names, text)?.to_owned()));
+        tests.collect::<Result<_>>().map(Self)
+    }
+
+    /// Runs the tests. Each must pass at its first attempt.
+    pub async fn check(
+        &self,
+        environment: &Environment,
+        shape: &Shape,
+        processes: usize,
+        progress: &Progress,
+    ) -> Result<()> {
+        let stage = progress.stage("selected conformance tests");
+        let suite = Suite::new(environment, shape, progress).await?;
+        let tests: Vec<_> = self.0.iter().map(String::as_str).collect();
+        let failures = failures(&suite.run("selection", &tests, processes).await?);
+        ensure!(
+            failures.is_empty(),
+            "conformance tests have failed:\n{}",
+            failures.join("\n")
+        );
+        stage.done(format!("{} passed", tests.len()));
+        Ok(())
+    }
 }
 
 impl Group {

@@ -74,15 +74,6 @@ impl Suite {
         })
     }
 
-    /// Returns the names of all conformance tests.
-    pub async fn names(&self) -> Result<Vec<String>> {
-        let mut list = Command::new(self.programs.join("e2e.test"));
-        let printed = process::output(list.arg("--list-conformance-tests"), None).await?;
-        let tests: Vec<Listed> =
-            serde_saphyr::from_str(&printed).context("cannot read the list of tests")?;
-        Ok(tests.into_iter().map(|test| test.codename).collect())
-    }
-
     /// Runs tests in this number of processes, and returns the outcome of each. `part` names the
     /// log.
     pub async fn run(
@@ -146,6 +137,16 @@ impl Suite {
         }
         Ok(outcomes)
     }
+}
+
+/// Returns the names of all conformance tests.
+pub async fn names(progress: &Progress) -> Result<Vec<String>> {
+    let programs = toolchain::conformance::programs(progress)?;
+    let mut list = Command::new(programs.join("e2e.test"));
+    let printed = process::output(list.arg("--list-conformance-tests"), None).await?;
+    let tests: Vec<Listed> =
+        serde_saphyr::from_str(&printed).context("cannot read the list of tests")?;
+    Ok(tests.into_iter().map(|test| test.codename).collect())
 }
 
 /// Returns the outcomes in a report. The thousands of tests that were not selected have none.

@@ -31,6 +31,7 @@ use crate::{
 /// refused.
 pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progress) -> Result<()> {
     let name = &shape.name;
+    let selection = kubernetes_tests::Selection::find(progress).await?;
     let mut user = begin_service(environment, shape, progress).await?;
     write(environment, shape, "first").await?;
     user.run(environment, &format!("kubectl basalt backup {name}"))
@@ -85,7 +86,9 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
         "a first CA is trusted"
     );
     progress.line("The data is there, and the first credentials are refused.");
-    kubernetes_tests::check_selection(environment, &user.shape, 3, progress).await?;
+    selection
+        .check(environment, &user.shape, 3, progress)
+        .await?;
     invariants::none_was_forced_off(environment, &user.shape).await?;
     invariants::hold(environment, &user.shape).await?;
     steps::delete(environment, &user.shape, progress).await
