@@ -155,7 +155,7 @@ async fn delete_all_machines(
     kubectl(
         environment,
         shape,
-        &["delete", "machines", "--all", "--timeout=200s"],
+        &["delete", "machines", "--all", "--timeout=150s"],
     )
     .await?;
     steps::available(environment, shape, progress).await?;
@@ -302,7 +302,7 @@ async fn replace(environment: &Environment, shape: &Shape, objects: &mut Vec<Val
 async fn delete_worker(environment: &Environment, shape: &Shape) -> Result<()> {
     let workload = Kubectl::new(environment, shape).await?;
     let labels = json!({"app": "db"});
-    let pod = json!({"metadata": {"labels": labels, "finalizers": ["example.com/flush"]},
+    let pod = json!({"metadata": {"labels": labels},
         "spec": {"containers": [{"name": "db", "image": "registry.k8s.io/pause:3.10"}]}});
     let objects = [
         json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "db"},
@@ -325,6 +325,13 @@ async fn delete_worker(environment: &Environment, shape: &Shape) -> Result<()> {
     let pod = workload
         .run(&["get", "pods", "--selector=app=db", "--output=name"], None)
         .await?;
+    let set_finalizers = async |finalizers: &[&str]| {
+        let patch = json!({"metadata": {"finalizers": finalizers}}).to_string();
+        let arguments = ["patch", pod.trim(), "--type=merge", "--patch", &patch];
+        workload.run(&arguments, None).await
+    };
+    // In the template, the finalizer would also hold the next Pod, and with it a later drain.
+    set_finalizers(&["example.com/flush"]).await?;
 
     let name = worker(environment, shape).await?.name_any();
     let hook = format!("{PRE_TERMINATE_HOOK}/backup");
@@ -359,17 +366,7 @@ async fn delete_worker(environment: &Environment, shape: &Shape) -> Result<()> {
         .run(&["delete", "poddisruptionbudget", "db"], None)
         .await?;
     wait_with_running_vm(environment, shape, &name, "still not removed").await?;
-    workload
-        .run(
-            &[
-                "patch",
-                pod.trim(),
-                "--type=merge",
-                r#"--patch={"metadata": {"finalizers": null}}"#,
-            ],
-            None,
-        )
-        .await?;
+    set_finalizers(&[]).await?;
     wait_with_running_vm(environment, shape, &name, &hook).await?;
     kubectl(
         environment,
