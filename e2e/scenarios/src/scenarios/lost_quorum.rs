@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use environment::{Environment, cluster::Shape, steps, wait};
-use reqwest::Method;
-use serde_json::json;
 use xtask::progress::Progress;
 
 use super::doctor;
@@ -18,14 +16,8 @@ pub async fn run(environment: &mut Environment, shape: &Shape, progress: &Progre
     steps::create(environment, shape, progress).await?;
     steps::media_deleted(environment, shape).await?;
     for number in 1..=2 {
-        environment
-            .site
-            .request(
-                Method::DELETE,
-                &format!("vms/{}-cp-{number}", shape.name),
-                &json!({}),
-            )
-            .await?;
+        let vm = format!("{}-cp-{number}", shape.name);
+        environment.site.delete_vm(&vm).await?;
     }
     is_named(environment, shape, progress).await?;
     steps::delete(environment, shape, progress).await

@@ -132,8 +132,7 @@ impl<'a> World<'a> {
         for vm in self.list("vms").await? {
             let name = text(&vm, "name")?;
             if name.starts_with(FOREIGN) || name.starts_with(&format!("{}-", self.shape.name)) {
-                self.site(Method::DELETE, &format!("vms/{name}"), json!({}))
-                    .await?;
+                self.environment.site.delete_vm(name).await?;
             }
         }
         let hosts = self.list("hosts").await?;

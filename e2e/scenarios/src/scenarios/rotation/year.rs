@@ -118,13 +118,8 @@ async fn repair_with_failed_host(environment: &mut Environment, user: &User<'_>)
     let name = &user.shape.name;
     let mut machines = steps::machines(environment, &user.shape).await?;
     machines.retain(cluster_api::v1beta2::Machine::is_control_plane);
-    let vm = |index: usize| {
-        machines[index]
-            .node_name()
-            .map(|node| format!("vms/{node}"))
-            .context("a Machine has no Node")
-    };
-    let failed = vm(0)?;
+    let vm = |index: usize| machines[index].node_name().context("a Machine has no Node");
+    let failed = format!("vms/{}", vm(0)?);
     environment
         .site
         .request(Method::POST, &format!("{failed}/power-off"), &json!({}))
@@ -146,10 +141,7 @@ async fn repair_with_failed_host(environment: &mut Environment, user: &User<'_>)
             &json!({"status": "unknown"}),
         )
         .await?;
-    environment
-        .site
-        .request(Method::DELETE, &vm(1)?, &json!({}))
-        .await?;
+    environment.site.delete_vm(vm(1)?).await?;
     let repair = format!(
         "kubectl basalt restore {name} --repair --assume-off {machine}
          kubectl wait kubeadmcontrolplane/{name}-control-plane --timeout 10m \
