@@ -399,6 +399,18 @@ pub fn reserved_for_others(pool: &DCSIpHostnamePool, cluster: &str) -> usize {
         .count()
 }
 
+/// Returns the address of an unclaimed entry whose disk is still attached, and the URN of that VM.
+pub fn held_by_unclaimed_vm(pool: &DCSIpHostnamePool) -> Option<(&str, String)> {
+    let claims = from_pool(pool);
+    let disks = disks::from_pool(pool).ok()?;
+    let entries = pool.spec.pool.iter();
+    let mut unclaimed = entries.filter(|entry| !claims.contains_key(entry.ip()));
+    unclaimed.find_map(|entry| {
+        let vm = disk_records_of(&disks, entry).find_map(|disk| disk.vm.clone())?;
+        Some((entry.ip(), vm))
+    })
+}
+
 /// Returns the allocations for the pool's status.
 pub fn allocation_statuses(pool: &DCSIpHostnamePool) -> Vec<Allocation> {
     let claims = from_pool(pool);

@@ -24,6 +24,7 @@ pub enum Case {
     RefusalForAPerson,
     OtherKubelet,
     ForgottenVms,
+    ForgottenMember,
     DeadHost,
     UnusableFailureDomain,
     PoolOfEarlierRelease,
@@ -42,6 +43,7 @@ pub const OF_OUTAGES: &[Case] = &[
     Case::RefusalForAPerson,
     Case::OtherKubelet,
     Case::ForgottenVms,
+    Case::ForgottenMember,
     Case::DeadHost,
     Case::UnusableFailureDomain,
     Case::PoolOfEarlierRelease,
@@ -53,7 +55,7 @@ const WORKER_POOL: &str = "dcsiphostnamepool/NAME-worker-pool";
 
 impl Case {
     pub fn control_plane(self) -> u32 {
-        if matches!(self, Self::ForbiddenSuccessor) {
+        if matches!(self, Self::ForbiddenSuccessor | Self::ForgottenMember) {
             3
         } else {
             1
@@ -97,6 +99,7 @@ impl Case {
                 watch(world, 10).await?;
                 expect(world, &["although its Node is Ready"]).await
             }
+            Self::ForgottenMember => forgotten_member(world).await,
             Self::DeadHost => dead_host(world).await,
             Self::UnusableFailureDomain => unusable_failure_domain(world).await,
             Self::PoolOfEarlierRelease => pool_of_earlier_release(world).await,
@@ -114,6 +117,23 @@ async fn replace_worker(world: &mut World<'_>) -> Result<()> {
         let is_replaced = steps::are_available(&machines, &world.shape)
             && machines.iter().all(|machine| machine.name_any() != old);
         Ok(wait::met(is_replaced, || format!("{old} is not replaced")))
+    })
+    .await
+}
+
+/// Deletes a control plane Machine while the site denies its VM. Without its etcd member, the Node
+/// falls silent although the VM runs.
+async fn forgotten_member(world: &mut World<'_>) -> Result<()> {
+    let members = world.members().await?;
+    let machine = &members.first().context("no control plane")?.machine;
+    Disturbance::ForgetVms.apply(world, 0).await?;
+    world.delete_machine(machine).await?;
+    watch(world, 60).await?;
+    wait::until(REACTION, async || {
+        let object = world.get(&format!("dcsmachine/{machine}")).await?;
+        let status = object["status"].to_string();
+        let is_doubted = status.contains("until the removal of its etcd member");
+        Ok(wait::met(is_doubted, || format!("the status is {status}")))
     })
     .await
 }

@@ -4,11 +4,13 @@
 //! leave them behind, give their addresses to other machines, or create them a second time.
 
 use cluster_api::{
-    conditions::{self, types::REMOTE_CONNECTION_PROBE},
+    conditions::{self, Status, types::REMOTE_CONNECTION_PROBE},
     labels::QUORUM_LOST,
+    v1beta2::Machine,
 };
 use dcs_proto::v1::TaskState;
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 
 use super::{
@@ -47,6 +49,9 @@ pub(super) fn check(facts: &Facts<'_>) -> Option<Decision> {
         Reading::Failed(_) => "and cannot be asked for other VMs",
         Reading::Known(false) => "but still lists it, or finds no other VM or VM template either",
         Reading::Known(true) if is_node_ready(facts) => "although its Node is Ready",
+        Reading::Known(true) if is_node_cut_off(facts) => {
+            "and its Node was Ready until the removal of its etcd member"
+        }
         Reading::Known(true) if awaits_node(facts) => "and its Node has not been read yet",
         Reading::Known(true) => return None,
     };
@@ -91,20 +96,40 @@ fn has_deleted_it(facts: &Facts<'_>) -> bool {
         && matches!(&facts.task, Reading::Known(task) if task.state() == TaskState::Done)
 }
 
-/// Returns whether the Node is Ready now. A Machine keeps the last state of its Node while the API
-/// server does not answer.
+/// Returns the Machine's condition `NodeReady`, unless it is outdated. A Machine keeps the last
+/// state of its Node while the API server does not answer.
 ///
 /// Only core's own probe shows that, and a confirmed repair of the quorum. The availability of the
 /// control plane does not, because it follows from what this provider reports about the VMs.
+fn node_condition<'a>(facts: &Facts<'a>) -> Option<&'a Condition> {
+    let owner = facts.owner?;
+    let is_outdated = conditions::is_false(facts.cluster?.conditions(), REMOTE_CONNECTION_PROBE)
+        || owner.annotations().contains_key(QUORUM_LOST);
+    conditions::get(owner.conditions(), "NodeReady").filter(|_| !is_outdated)
+}
+
+/// Returns whether the Node is Ready now.
 pub(super) fn is_node_ready(facts: &Facts<'_>) -> bool {
-    let is_outdated = facts
-        .cluster
-        .is_none_or(|cluster| conditions::is_false(cluster.conditions(), REMOTE_CONNECTION_PROBE));
-    !is_outdated
-        && facts
-            .owner
-            .filter(|owner| !owner.annotations().contains_key(QUORUM_LOST))
-            .is_some_and(|owner| conditions::is_true(owner.conditions(), "NodeReady"))
+    node_condition(facts).is_some_and(|ready| ready.status == Status::True.as_str())
+}
+
+/// Returns whether the deletion of a control plane Machine explains why its Node is silent.
+///
+/// The kubelet reports to the API server on its own VM, and that server fails without its etcd
+/// member. The member is removed before the `DCSMachine` is deleted, so a Node that falls silent
+/// later says nothing about the VM.
+fn is_node_cut_off(facts: &Facts<'_>) -> bool {
+    let Some(deleted) = &facts.machine.metadata.deletion_timestamp else {
+        return false;
+    };
+    let has_lost_its_member = facts.owner.is_some_and(Machine::is_control_plane)
+        && facts.cluster.is_some_and(|cluster| !cluster.is_deleting());
+    // After a shutdown has begun, the provider may have deleted the VM without getting an answer.
+    let is_untouched = facts.record.stop.is_none();
+    let fell_silent_later = node_condition(facts).is_some_and(|ready| {
+        ready.status == Status::Unknown.as_str() && ready.last_transition_time > *deleted
+    });
+    has_lost_its_member && is_untouched && fell_silent_later
 }
 
 /// Returns whether a move or restore has just dropped what was known of the Node.

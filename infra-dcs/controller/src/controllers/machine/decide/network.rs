@@ -53,7 +53,14 @@ pub(super) fn claim(facts: &Facts<'_>) -> Decision {
                 "all {total} entries of DCSIpHostnamePool {pool_name} are in use{reserved}"
             );
             let Some(release) = ip_claims::next_release(pool) else {
-                let message = format!("{in_use}; add entries or delete machines");
+                let message = match ip_claims::held_by_unclaimed_vm(pool) {
+                    Some((ip, vm)) => format!(
+                        "{in_use}; no machine claims entry {ip}, but its persistent disk is still \
+                         attached to VM {vm}; add entries, or check that VM in DCS, and detach \
+                         the disk before you delete the VM"
+                    ),
+                    None => format!("{in_use}; add entries or delete machines"),
+                };
                 return wait(
                     false_condition(
                         condition_types::CLAIMED,

@@ -1,7 +1,7 @@
 //! A site that does not find a VM.
 
 use super::*;
-use crate::records::requests::CONFIRM_LOST;
+use crate::records::{disks, requests::CONFIRM_LOST};
 
 fn missing() -> Fixture {
     Fixture::running().no_vm().but(|fixture| {
@@ -109,6 +109,58 @@ fn doubts_a_site_that_finds_nothing_or_denies_a_ready_node(#[case] fixture: Fixt
 fn believes_a_loss_that_nothing_contradicts_or_a_person_confirms(#[case] fixture: Fixture) {
     assert_eq!(fixture.first_condition().1, "VMNotFound");
     assert_eq!(fixture.deleting().plan().step, Step::DeleteMedia);
+}
+
+/// A control plane machine that was deleted 45 seconds ago, and whose Node has stopped reporting.
+fn with_silent_member(seconds: i64) -> Fixture {
+    let mut silent = condition("NodeReady", "Unknown");
+    silent["lastTransitionTime"] = json!(ago(seconds));
+    missing().deleting().but(|fixture| {
+        let owner = fixture.owner.as_mut().unwrap();
+        let labels = owner.labels_mut();
+        labels.insert(labels::CONTROL_PLANE.into(), String::new());
+        let status = owner.status.get_or_insert_default();
+        status.conditions.push(from(silent));
+    })
+}
+
+#[test]
+fn doubts_a_node_that_fell_silent_with_the_removal_of_its_etcd_member() {
+    let fixture = with_silent_member(5);
+    assert_eq!(fixture.plan().step, Step::Wait);
+    assert_eq!(fixture.first_condition().1, "VMLossUnconfirmed");
+}
+
+#[rstest]
+#[case::silent_before_the_deletion(with_silent_member(46))]
+#[case::confirmed(confirming(with_silent_member(5), "urn:vm"))]
+#[case::deleted_by_the_provider(with_silent_member(5).task(Work::Delete, Done))]
+#[case::worker(with_silent_member(5).but(|fixture| {
+    fixture.owner.as_mut().unwrap().labels_mut().remove(labels::CONTROL_PLANE);
+}))]
+#[case::cluster_is_deleted(with_silent_member(5).but(|fixture| {
+    fixture.cluster.metadata.deletion_timestamp = from(json!(ago(60)));
+}))]
+#[case::answer_to_the_deletion_was_lost(with_silent_member(5).but(|fixture| {
+    fixture.record.stop = from(json!({"since": ago(44)}));
+}))]
+fn believes_a_silent_node_in_other_deletions(#[case] fixture: Fixture) {
+    assert_eq!(fixture.plan().step, Step::DeleteMedia);
+}
+
+#[test]
+fn names_a_vm_that_was_given_up_but_holds_the_disk_of_a_free_entry() {
+    let disk = json!({"cluster": "c", "volume": "urn:volume", "vm": "urn:left"});
+    let records = json!({"version": 1, "disks": {"10.0.0.7/0": disk}});
+    let fixture = Fixture::protected().but(|fixture| {
+        let pool = fixture.pool.as_mut().unwrap();
+        pool.spec.pool.truncate(1);
+        let annotations = pool.annotations_mut();
+        annotations.insert(disks::ANNOTATION.into(), records.to_string());
+    });
+    let message = &fixture.plan().conditions[0].message;
+    assert!(message.contains("attached to VM urn:left"), "{message}");
+    assert!(!message.contains("delete machines"), "{message}");
 }
 
 #[test]
