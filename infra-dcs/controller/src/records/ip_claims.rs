@@ -383,29 +383,26 @@ pub fn without_released(claims: &IpClaims, released: &BTreeSet<String>) -> IpCla
     claims
 }
 
+fn unclaimed_entries(pool: &DCSIpHostnamePool) -> impl Iterator<Item = &PoolEntry> {
+    let claims = from_pool(pool);
+    let entries = pool.spec.pool.iter();
+    entries.filter(move |entry| !claims.contains_key(entry.ip()))
+}
+
 /// Returns the number of unclaimed entries that have the volumes of another `DCSCluster` than
 /// `cluster`.
 pub fn reserved_for_others(pool: &DCSIpHostnamePool, cluster: &str) -> usize {
-    let claims = from_pool(pool);
     let disks = disks::from_pool(pool).unwrap_or_default();
     let is_reserved = |entry: &&PoolEntry| {
         disk_records_of(&disks, entry).any(|disk| disk.is_of_other_than(cluster))
     };
-    pool.spec
-        .pool
-        .iter()
-        .filter(|entry| !claims.contains_key(entry.ip()))
-        .filter(is_reserved)
-        .count()
+    unclaimed_entries(pool).filter(is_reserved).count()
 }
 
 /// Returns the address of an unclaimed entry whose disk is still attached, and the URN of that VM.
 pub fn held_by_unclaimed_vm(pool: &DCSIpHostnamePool) -> Option<(&str, String)> {
-    let claims = from_pool(pool);
     let disks = disks::from_pool(pool).ok()?;
-    let entries = pool.spec.pool.iter();
-    let mut unclaimed = entries.filter(|entry| !claims.contains_key(entry.ip()));
-    unclaimed.find_map(|entry| {
+    unclaimed_entries(pool).find_map(|entry| {
         let vm = disk_records_of(&disks, entry).find_map(|disk| disk.vm.clone())?;
         Some((entry.ip(), vm))
     })

@@ -1,7 +1,7 @@
 //! A site that does not find a VM.
 
 use super::*;
-use crate::records::{disks, requests::CONFIRM_LOST};
+use crate::records::requests::CONFIRM_LOST;
 
 fn missing() -> Fixture {
     Fixture::running().no_vm().but(|fixture| {
@@ -150,14 +150,9 @@ fn believes_a_silent_node_in_other_deletions(#[case] fixture: Fixture) {
 
 #[test]
 fn names_a_vm_that_was_given_up_but_holds_the_disk_of_a_free_entry() {
-    let disk = json!({"cluster": "c", "volume": "urn:volume", "vm": "urn:left"});
-    let records = json!({"version": 1, "disks": {"10.0.0.7/0": disk}});
-    let fixture = Fixture::protected().but(|fixture| {
-        let pool = fixture.pool.as_mut().unwrap();
-        pool.spec.pool.truncate(1);
-        let annotations = pool.annotations_mut();
-        annotations.insert(disks::ANNOTATION.into(), records.to_string());
-    });
+    let fixture = Fixture::protected()
+        .disk(Some(DiskPhase::Attached), Some("urn:left"))
+        .but(|fixture| fixture.pool.as_mut().unwrap().spec.pool.truncate(1));
     let message = &fixture.plan().conditions[0].message;
     assert!(message.contains("attached to VM urn:left"), "{message}");
     assert!(!message.contains("delete machines"), "{message}");
