@@ -310,7 +310,7 @@ DCSMachine:
     IPPoolExhausted:
       waits: user
       cause: All entries of the pool are in use, or have volumes of other clusters.
-      cure: Add entries to the DCSIpHostnamePool, or scale down to free an entry.
+      cure: Add entries with unused addresses to the DCSIpHostnamePool.
     WaitingForReleaseDelay:
       waits: time
       cause: The next entry of the pool becomes free when releaseDelaySeconds have passed.

@@ -57,7 +57,7 @@ pub fn cause(machines: &[&Machine], since: Timestamp, now: Timestamp) -> Option<
         && let Some(machine) = machines.iter().find(lacks_address)
     {
         return Some(format!(
-            "Machine {} has no free address: add entries to its pool, or scale down",
+            "Machine {} has no free address: add entries to its pool",
             machine.name_any()
         ));
     }
@@ -116,7 +116,8 @@ mod tests {
             )
         };
         assert_eq!(after(1, POOL_EXHAUSTED).or(after(14, "Creating")), None);
-        assert!(after(2, POOL_EXHAUSTED).unwrap().contains("add entries"));
+        let cause = after(2, POOL_EXHAUSTED).unwrap();
+        assert!(cause.ends_with("add entries to its pool"), "{cause}");
         assert!(
             after(15, "Creating")
                 .unwrap()

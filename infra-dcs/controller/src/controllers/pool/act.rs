@@ -130,8 +130,7 @@ impl PoolReconciler {
         disks: &PoolDisksStatus,
     ) {
         if decide::is_exhausted(pool, holders) {
-            let note = "machines are waiting, but all entries of the pool are in use; add entries \
-                        or delete machines";
+            let note = "machines are waiting, but all entries of the pool are in use; add entries";
             self.events
                 .warning(pool, "Claiming", IP_POOL_EXHAUSTED, note)
                 .await;

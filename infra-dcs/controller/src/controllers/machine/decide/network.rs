@@ -59,7 +59,7 @@ pub(super) fn claim(facts: &Facts<'_>) -> Decision {
                          attached to VM {vm}; add entries, or check that VM in DCS, and detach \
                          the disk before you delete the VM"
                     ),
-                    None => format!("{in_use}; add entries or delete machines"),
+                    None => format!("{in_use}; add entries"),
                 };
                 return wait(
                     false_condition(

@@ -155,7 +155,6 @@ fn names_a_vm_that_was_given_up_but_holds_the_disk_of_a_free_entry() {
         .but(|fixture| fixture.pool.as_mut().unwrap().spec.pool.truncate(1));
     let message = &fixture.plan().conditions[0].message;
     assert!(message.contains("attached to VM urn:left"), "{message}");
-    assert!(!message.contains("delete machines"), "{message}");
 }
 
 #[test]
