@@ -195,14 +195,14 @@ async fn check_guest(file: &ClusterFile<'_>, member: &Member, values: &Value) ->
     let files = file.environment.site.control(&route).await?;
     for written in items(&values["files"]) {
         let path = text(&written["path"]);
+        let content = content_of(file, written).await?;
+        let mut expected = text(&content).to_owned();
+        if values["boot"]["format"] == "cloud-config" {
+            expected = expected.replace("\r\n", "\n");
+        }
         // As in Cluster API's own provider, a file ends with one line break.
-        let line =
-            |content: &Value| json!(content.as_str().map(|text| text.trim_end_matches('\n')));
-        same(
-            path,
-            &line(&files[path]),
-            &line(&content_of(file, written).await?),
-        )?;
+        let found = files[path].as_str().map(|text| text.trim_end_matches('\n'));
+        same(path, &json!(found), &json!(expected.trim_end_matches('\n')))?;
     }
     let contents = files.as_object().context("no files")?.values();
     let all: String = contents.map(text).collect();
