@@ -134,9 +134,20 @@ fn is_node_cut_off(facts: &Facts<'_>) -> bool {
 
 /// Returns whether a move or restore has just dropped what was known of the Node.
 fn awaits_node(facts: &Facts<'_>) -> bool {
+    !facts.record.is_held_by(facts.machine) && is_node_unread(facts)
+}
+
+/// Returns whether the `DCSMachine` is new, and core has not reported the state of its Node yet.
+///
+/// Core names the Node earlier: it reports the state only once the control plane counts as
+/// initialized again.
+pub(super) fn is_node_unread(facts: &Facts<'_>) -> bool {
     let created = facts.machine.metadata.creation_timestamp.as_ref();
+    let is_unread = |owner: &Machine| {
+        let ready = conditions::get(owner.conditions(), "NodeReady");
+        owner.node_name().is_none() || ready.is_none_or(|ready| ready.reason == "InspectionFailed")
+    };
     facts.machine.was_provisioned()
-        && !facts.record.is_held_by(facts.machine)
-        && facts.owner.is_some_and(|owner| owner.node_name().is_none())
+        && facts.owner.is_some_and(is_unread)
         && created.is_some_and(|created| facts.now.duration_since(created.0) < FIRST_CONTACT)
 }

@@ -118,7 +118,8 @@ pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision
         }
         Reading::Known(Some(vm)) => vm,
     };
-    if vm.state_text == MIGRATING || (vm.state_text == UNKNOWN && absence::is_node_ready(facts)) {
+    let may_node_run = absence::is_node_ready(facts) || absence::is_node_unread(facts);
+    if vm.state_text == MIGRATING || (vm.state_text == UNKNOWN && may_node_run) {
         return provisioned.wait(Some(MISSING));
     }
     if let Some(decision) = restart::restart(facts, vm, failure.as_deref()) {

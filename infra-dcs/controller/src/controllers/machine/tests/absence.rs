@@ -67,11 +67,19 @@ fn in_repair() -> Fixture {
     })
 }
 
-fn just_moved() -> Fixture {
-    missing().but(|fixture| {
+fn moved(fixture: Fixture, seconds: i64) -> Fixture {
+    fixture.but(|fixture| {
         fixture.machine.metadata.uid = Some("moved".into());
-        fixture.machine.metadata.creation_timestamp = from(json!(ago(40)));
+        fixture.machine.metadata.creation_timestamp = from(json!(ago(seconds)));
     })
+}
+
+/// The Machine names its Node, and has `NodeReady` with the status `Unknown` and this reason.
+fn with_unknown_node(fixture: Fixture, reason: &str) -> Fixture {
+    let mut ready = condition("NodeReady", "Unknown");
+    ready["reason"] = json!(reason);
+    let status = json!({"nodeRef": {"name": "node"}, "conditions": [ready]});
+    fixture.but(|fixture| fixture.owner.as_mut().unwrap().status = from(status))
 }
 
 fn never_answered() -> Fixture {
@@ -84,7 +92,8 @@ fn never_answered() -> Fixture {
 #[case::running(finding_nothing(missing()))]
 #[case::node_is_ready(with_ready_node(missing()))]
 #[case::doubt_made_the_control_plane_unavailable(cluster_lacks("ControlPlaneAvailable"))]
-#[case::just_moved(just_moved())]
+#[case::just_moved(moved(missing(), 40))]
+#[case::node_is_named_but_unread(with_unknown_node(moved(missing(), 40), "InspectionFailed"))]
 #[case::deleted(finding_nothing(missing()).deleting())]
 #[case::deleted_with_a_ready_node(with_ready_node(missing()).deleting())]
 #[case::deletion_failed(finding_nothing(missing()).task(Work::Delete, Failed).deleting())]
@@ -157,16 +166,31 @@ fn names_a_vm_that_was_given_up_but_holds_the_disk_of_a_free_entry() {
     assert!(message.contains("attached to VM urn:left"), "{message}");
 }
 
+fn in_unknown_state() -> Fixture {
+    with_vm(Fixture::running().vm(Transition, ""), |vm| {
+        vm.state_text = "unknown".into();
+    })
+}
+
 #[test]
 fn a_ready_node_outweighs_an_unknown_state_of_its_vm() {
-    let unknown = || {
-        with_vm(Fixture::running().vm(Transition, ""), |vm| {
-            vm.state_text = "unknown".into();
-        })
-    };
     assert_eq!(
-        with_ready_node(unknown()).first_condition().1,
+        with_ready_node(in_unknown_state()).first_condition().1,
         "Provisioned"
     );
-    assert_eq!(unknown().first_condition().1, "VMNotRunning");
+    assert_eq!(in_unknown_state().first_condition().1, "VMNotRunning");
+}
+
+#[rstest]
+#[case::node_is_unread(10, "InspectionFailed", "Provisioned")]
+#[case::node_is_silent(10, "NodeReadyUnknown", "VMNotRunning")]
+#[case::node_cannot_be_read(91, "InspectionFailed", "VMNotRunning")]
+fn waits_for_the_node_of_a_moved_vm_in_an_unknown_state(
+    #[case] age: i64,
+    #[case] of_node: &str,
+    #[case] expected: &str,
+) {
+    let fixture = with_unknown_node(in_unknown_state(), of_node)
+        .but(|fixture| fixture.machine.metadata.creation_timestamp = from(json!(ago(age))));
+    assert_eq!(fixture.first_condition().1, expected);
 }
