@@ -1274,6 +1274,14 @@ Machine:
           cause: etcd has reached its quota, and refuses all writes.
           cure: Follow the runbook "Full etcd". A new Machine would not help.
         from learner to voter: {waits: time, cause: The new etcd member is copying the data.}
+        doesn't have an etcd member:
+          first: true
+          waits: user
+          minutes: 5
+          cause: etcd has no member for the Machine. Its member was removed, or has not joined.
+          cure: Delete the Machine to replace it. If it was being deleted before a move or restore, that deletion was lost.
+          destroys: machine
+          safeCure: Repair the other control plane Machines first.
     HealthUnknown: {waits: others, cause: The etcd member has no pod that is known to be ready.}
     Deleting: {waits: others, cause: The Machine is being deleted.}
     InspectionFailed: {waits: others, cause: The workload cluster or the Node cannot be read.}

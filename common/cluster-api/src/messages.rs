@@ -22,6 +22,8 @@ pub const WITHOUT_MACHINE: &str = "does not have a corresponding Machine";
 pub const LOCAL_ETCD: &str = "clusterConfiguration.etcd.local";
 /// `EtcdMemberHealthy` of a Machine: its member waits for its promotion.
 pub const LEARNER_TO_VOTER: &str = "from learner to voter";
+/// `EtcdMemberHealthy` of a Machine: etcd has a leader, and lists no member for its Node.
+pub const NO_MEMBER: &str = "doesn't have an etcd member";
 /// `UpToDate` of a Machine: its Node reports another version.
 pub const NODE_HAS_KUBELET: &str = "Node has kubelet";
 /// `RollingOut`, `ScalingUp`, `ScalingDown`, and `OwnerRemediated` of a Machine: a Machine is kept

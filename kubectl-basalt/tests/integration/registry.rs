@@ -238,6 +238,7 @@ fn every_fragment_is_a_shared_constant_or_a_text_of_core() {
         messages::NODE_HAS_KUBELET,
         messages::NOT_A_NODE,
         messages::NOT_CHECKED,
+        messages::NO_MEMBER,
         messages::NO_SPACE,
         messages::NO_SUCCESSOR,
         messages::TEMPLATE_MISSING,

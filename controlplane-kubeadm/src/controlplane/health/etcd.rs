@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_api::{
     conditions::{ConditionUpdate, Status},
-    messages::{ETCD_UNREACHABLE, LEARNER_TO_VOTER, WITHOUT_MACHINE},
+    messages::{ETCD_UNREACHABLE, LEARNER_TO_VOTER, NO_MEMBER, WITHOUT_MACHINE},
 };
 use etcd::EtcdMember;
 use jiff::{SignedDuration, Timestamp};
@@ -63,7 +63,7 @@ fn member_condition(machine: &CheckedMachine, workload: &WorkloadState) -> Condi
     }
     let not_healthy = |message: &str| update(Status::False, reason::NOT_HEALTHY, message);
     match view.member(node) {
-        None => not_healthy(&format!("Etcd doesn't have an etcd member for Node {node}")),
+        None => not_healthy(&format!("Etcd {NO_MEMBER} for Node {node}")),
         Some(member) if member.learner => not_healthy(&format!(
             "Waiting for the etcd member to be promoted {LEARNER_TO_VOTER}"
         )),

@@ -1,7 +1,8 @@
 //! Causes in the control plane and its etcd.
 
 use cluster_api::messages::{
-    ETCD_UNREACHABLE, HAS_SERVED, KEPT_WITH_DATA, LEARNER_TO_VOTER, NO_SPACE, NO_SUCCESSOR,
+    ETCD_UNREACHABLE, HAS_SERVED, KEPT_WITH_DATA, LEARNER_TO_VOTER, NO_MEMBER, NO_SPACE,
+    NO_SUCCESSOR,
 };
 use jiff::SignedDuration;
 use kubectl_basalt::registry::Actor;
@@ -109,6 +110,31 @@ fn advises_a_restart_for_the_only_machine_without_its_node() {
         "{}",
         cure(false)
     );
+}
+
+/// A move leaves such a Machine if it was being deleted.
+#[test]
+fn names_a_removed_member_before_the_node_that_it_has_silenced() {
+    let cure = |health_of_others: &str| {
+        let mut state = changed("done", "Cluster/demo", |_| {});
+        for (name, machine) in &mut state.objects {
+            if name.starts_with("Machine/demo-kcp-") {
+                machine["status"]["nodeRef"] = json!({"name": "node"});
+                let health = condition("EtcdMemberHealthy", health_of_others, "Healthy", "");
+                set_condition(machine, health);
+            }
+        }
+        let machine = state.objects.get_mut("Machine/demo-kcp-84l6s").unwrap();
+        let node = condition("NodeReady", "Unknown", "NodeReadyUnknown", "");
+        set_condition(machine, node);
+        let health = condition("EtcdMemberHealthy", "False", "NotHealthy", NO_MEMBER);
+        set_condition(machine, health);
+        let first = blockers(&state).remove(0);
+        assert!(first.cause.starts_with("etcd has no member"), "{first:?}");
+        first.cure.unwrap()
+    };
+    assert!(cure("True").starts_with("Delete the Machine"));
+    assert!(cure("Unknown").contains("Keep the Machine"));
 }
 
 #[test]
