@@ -25,6 +25,7 @@ pub enum Case {
     OtherKubelet,
     ForgottenVms,
     ForgottenMember,
+    MovedDeletion,
     DeadHost,
     UnusableFailureDomain,
     PoolOfEarlierRelease,
@@ -44,6 +45,7 @@ pub const OF_OUTAGES: &[Case] = &[
     Case::OtherKubelet,
     Case::ForgottenVms,
     Case::ForgottenMember,
+    Case::MovedDeletion,
     Case::DeadHost,
     Case::UnusableFailureDomain,
     Case::PoolOfEarlierRelease,
@@ -55,7 +57,10 @@ const WORKER_POOL: &str = "dcsiphostnamepool/NAME-worker-pool";
 
 impl Case {
     pub fn control_plane(self) -> u32 {
-        if matches!(self, Self::ForbiddenSuccessor | Self::ForgottenMember) {
+        if matches!(
+            self,
+            Self::ForbiddenSuccessor | Self::ForgottenMember | Self::MovedDeletion
+        ) {
             3
         } else {
             1
@@ -100,6 +105,7 @@ impl Case {
                 expect(world, &["although its Node is Ready"]).await
             }
             Self::ForgottenMember => forgotten_member(world).await,
+            Self::MovedDeletion => moved_deletion(world).await,
             Self::DeadHost => dead_host(world).await,
             Self::UnusableFailureDomain => unusable_failure_domain(world).await,
             Self::PoolOfEarlierRelease => pool_of_earlier_release(world).await,
@@ -136,6 +142,19 @@ async fn forgotten_member(world: &mut World<'_>) -> Result<()> {
         Ok(wait::met(is_doubted, || format!("the status is {status}")))
     })
     .await
+}
+
+/// Moves the cluster while the site refuses to stop the VM of a deleted control plane Machine. The
+/// Machine arrives without its deletion, and without its etcd member.
+async fn moved_deletion(world: &mut World<'_>) -> Result<()> {
+    let members = world.members().await?;
+    let machine = &members.first().context("no control plane")?.machine;
+    Disturbance::RefuseChanges.apply(world, 0).await?;
+    world.delete_machine(machine).await?;
+    expect(world, &["The license is missing"]).await?;
+    world.move_cluster().await?;
+    ensure!(world.round.has_moved, "clusterctl has refused the move");
+    expect(world, &["etcd has no member for the Machine"]).await
 }
 
 async fn foreign_volume(world: &mut World<'_>) -> Result<()> {
