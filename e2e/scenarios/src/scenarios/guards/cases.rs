@@ -1,7 +1,9 @@
 //! Situations in which one guard could defeat another, or block ordinary work.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
-use environment::{process, providers::DCS, steps, versions, wait};
+use environment::{kubectl::Kubectl, process, providers::DCS, steps, versions, wait};
 use kube::ResourceExt;
 use reqwest::Method;
 use serde_json::json;
@@ -26,6 +28,7 @@ pub enum Case {
     ForgottenVms,
     ForgottenMember,
     MovedDeletion,
+    DeletedWhileStarting,
     DeadHost,
     UnusableFailureDomain,
     PoolOfEarlierRelease,
@@ -46,6 +49,7 @@ pub const OF_OUTAGES: &[Case] = &[
     Case::ForgottenVms,
     Case::ForgottenMember,
     Case::MovedDeletion,
+    Case::DeletedWhileStarting,
     Case::DeadHost,
     Case::UnusableFailureDomain,
     Case::PoolOfEarlierRelease,
@@ -106,6 +110,7 @@ impl Case {
             }
             Self::ForgottenMember => forgotten_member(world).await,
             Self::MovedDeletion => moved_deletion(world).await,
+            Self::DeletedWhileStarting => deleted_while_starting(world).await,
             Self::DeadHost => dead_host(world).await,
             Self::UnusableFailureDomain => unusable_failure_domain(world).await,
             Self::PoolOfEarlierRelease => pool_of_earlier_release(world).await,
@@ -155,6 +160,35 @@ async fn moved_deletion(world: &mut World<'_>) -> Result<()> {
     world.move_cluster().await?;
     ensure!(world.round.has_moved, "clusterctl has refused the move");
     expect(world, &["etcd has no member for the Machine"]).await
+}
+
+/// Deletes a worker while the site delays the start of its VM. Its Node joins before the VM stops,
+/// and must not remain.
+async fn deleted_while_starting(world: &mut World<'_>) -> Result<()> {
+    for path in ["*/action/start", "*/action/stop"] {
+        let delay = json!({"path": path, "fault": {"delay": {"ms": 20_000}}});
+        world.site(Method::POST, "faults", delay).await?;
+    }
+    world.scale_workers(2).await?;
+    let name = format!("{}-worker-2", world.shape.name);
+    world.await_at_site("vms", |vm| vm["name"] == name).await?;
+    // The provider attaches the boot medium, and asks for the start.
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    world.scale_workers(1).await?;
+    await_nodes(world, 3).await?;
+    await_nodes(world, 2).await
+}
+
+async fn await_nodes(world: &World<'_>, count: usize) -> Result<()> {
+    let kubectl = Kubectl::new(world.environment, &world.shape).await?;
+    wait::until(REACTION, async || {
+        let nodes = kubectl
+            .run(&["get", "nodes", "--output=name"], None)
+            .await?;
+        let is_met = nodes.lines().count() == count;
+        Ok(wait::met(is_met, || format!("the Nodes are {nodes}")))
+    })
+    .await
 }
 
 async fn foreign_volume(world: &mut World<'_>) -> Result<()> {

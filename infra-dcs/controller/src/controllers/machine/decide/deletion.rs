@@ -213,6 +213,11 @@ fn stop_and_delete(facts: &Facts<'_>) -> Decision {
         Err(decision) => return decision,
     };
     match vm.state() {
+        // The guest may join until it stops. Core finds its Node only by the provider ID, and a
+        // Node that remains keeps the next VM with this hostname from joining.
+        PowerState::Running if !facts.machine.was_provisioned() && facts.record.stop.is_none() => {
+            plan(Step::SetProviderId)
+        }
         PowerState::Running => stop_vm(facts, vm, failure.as_deref()),
         PowerState::Transition if stop_hangs(facts) || is_paused(vm) => {
             stop_vm(facts, vm, failure.as_deref())

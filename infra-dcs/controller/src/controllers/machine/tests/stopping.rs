@@ -276,3 +276,15 @@ fn reports_a_task_or_a_read_that_needs_a_person() {
         assert!(condition.message.contains("Renew the license"));
     }
 }
+
+#[rstest]
+#[case::just_started(Fixture::running().task(Work::PowerOn, Done), Step::SetProviderId)]
+#[case::shutdown_has_begun(stopping(5), Step::PowerOff)]
+#[case::not_started(Fixture::created().vm(Stopped, "m.iso"), Step::DeleteVm(vec![]))]
+fn sets_the_provider_id_before_it_stops_a_vm_that_may_join(
+    #[case] fixture: Fixture,
+    #[case] step: Step,
+) {
+    let fixture = fixture.but(|fixture| fixture.machine.spec.provider_id = None);
+    assert_eq!(fixture.deleting().plan().step, step);
+}
