@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::{
-    disturbances::Disturbance,
+    disturbances::{Disturbance, fault},
     operator::{expect, watch},
     world::{REACTION, World},
 };
@@ -167,7 +167,7 @@ async fn moved_deletion(world: &mut World<'_>) -> Result<()> {
 async fn deleted_while_starting(world: &mut World<'_>) -> Result<()> {
     for path in ["*/action/start", "*/action/stop"] {
         let delay = json!({"path": path, "fault": {"delay": {"ms": 20_000}}});
-        world.site(Method::POST, "faults", delay).await?;
+        fault(world, delay).await?;
     }
     world.scale_workers(2).await?;
     let name = format!("{}-worker-2", world.shape.name);

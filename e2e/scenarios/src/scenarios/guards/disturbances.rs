@@ -217,7 +217,7 @@ impl Disturbance {
     }
 }
 
-async fn fault(world: &World<'_>, rule: Value) -> Result<()> {
+pub async fn fault(world: &World<'_>, rule: Value) -> Result<()> {
     world.site(Method::POST, "faults", rule).await
 }
 

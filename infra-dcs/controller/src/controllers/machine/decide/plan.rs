@@ -78,7 +78,7 @@ pub enum Step {
     AttachMedia,
     /// Start the VM.
     PowerOn,
-    /// Set the provider ID: the VM is running, and the machine is provisioned.
+    /// Set the provider ID, because the VM is running. This ends the creation of a machine.
     SetProviderId,
     /// Restart the VM, whose guest has missed its boot medium.
     Reset,
