@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use environment::{kubectl::Kubectl, process, providers::DCS, steps, versions, wait};
+use environment::{process, providers::DCS, steps, versions, wait};
 use kube::ResourceExt;
 use reqwest::Method;
 use serde_json::json;
@@ -174,21 +174,10 @@ async fn deleted_while_starting(world: &mut World<'_>) -> Result<()> {
     world.await_at_site("vms", |vm| vm["name"] == name).await?;
     // The provider attaches the boot medium, and asks for the start.
     tokio::time::sleep(Duration::from_secs(8)).await;
+    let with_both = world.shape.clone();
     world.scale_workers(1).await?;
-    await_nodes(world, 3).await?;
-    await_nodes(world, 2).await
-}
-
-async fn await_nodes(world: &World<'_>, count: usize) -> Result<()> {
-    let kubectl = Kubectl::new(world.environment, &world.shape).await?;
-    wait::until(REACTION, async || {
-        let nodes = kubectl
-            .run(&["get", "nodes", "--output=name"], None)
-            .await?;
-        let is_met = nodes.lines().count() == count;
-        Ok(wait::met(is_met, || format!("the Nodes are {nodes}")))
-    })
-    .await
+    steps::nodes_ready(world.environment, &with_both, world.progress).await?;
+    steps::nodes_ready(world.environment, &world.shape, world.progress).await
 }
 
 async fn foreign_volume(world: &mut World<'_>) -> Result<()> {
