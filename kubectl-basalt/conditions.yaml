@@ -503,6 +503,10 @@ DCSMachine:
       cure: Start the VM in DCS, or delete the Machine to replace it.
       destroys: machine
       safeCure: Start the VM in DCS.
+    VMStateUnknown:
+      waits: site
+      cause: The site does not know whether the VM runs.
+      cure: Check the host of the VM in DCS. If it has failed, follow the runbook "Failed host or datastore".
     VMNotFound:
       waits: user
       cause: The VM was deleted at the site.
@@ -940,7 +944,7 @@ Site:
         datastore.
     Manager: *site-unreachable
 
-# Not a kind: half of the members of etcd or more have no running VM.
+# Not a kind: half of the members of etcd or more have no VM that is known to run.
 Etcd:
   quorum:
     Lost:
@@ -950,6 +954,12 @@ Etcd:
       destroys: members
       safeCure: >-
         Start the VMs in DCS. If one no longer boots, follow the runbook "Lost etcd quorum". Do not delete Machines.
+    Doubtful:
+      waits: site
+      cause: The cluster does not answer, and the site does not know whether enough control plane VMs run.
+      cure: >-
+        Check the hosts of the VMs in DCS. If they stay off, follow the runbook "Lost etcd quorum". Do not delete
+        Machines.
     AllLost:
       waits: user
       cause: etcd has lost its quorum, because no control plane VM runs.

@@ -320,6 +320,7 @@ holds:
   - VMMidTransition
   - VMNotFound
   - VMNotRunning
+  - VMStateUnknown
   - VMStopped
   - WaitingForFinalizers
   - LeftToOtherManagementCluster

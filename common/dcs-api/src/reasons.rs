@@ -102,7 +102,8 @@ reasons! {
         (Others, Some("Booting")):
             NodeNotJoined;
         (Others, Some("Running")):
-            Conflict, CreateFailed, Restarting, UnexpectedResponse, VMLossUnconfirmed;
+            Conflict, CreateFailed, Restarting, UnexpectedResponse, VMLossUnconfirmed,
+            VMStateUnknown;
         (Others, Some("Stopping")):
             AssumedOff, ForcedStop, VMMidTransition;
         (Person, None):

@@ -188,6 +188,7 @@ pub struct Warning {
 pub enum WarningReason {
     RepairKeepsNewerData,
     MachinePoweredOff,
+    MachineStateUnknown,
     NoFreeAddress,
     LoadBalancerNotChecked,
     WorkersKept,

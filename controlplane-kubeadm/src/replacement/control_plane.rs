@@ -66,6 +66,8 @@ pub enum VmState {
     Other,
     WithoutAddress,
     PoweredOff,
+    /// The site does not know whether the VM runs.
+    Unknown,
     Deleted,
 }
 
@@ -83,6 +85,7 @@ impl Vm {
         let state = conditions.find_map(|condition| match condition["reason"].as_str()? {
             POOL_EXHAUSTED => Some(VmState::WithoutAddress),
             "VMNotRunning" => Some(VmState::PoweredOff),
+            "VMStateUnknown" => Some(VmState::Unknown),
             "VMNotFound" => Some(VmState::Deleted),
             _ => None,
         });

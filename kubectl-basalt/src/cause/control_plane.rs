@@ -88,7 +88,8 @@ impl Explainer<'_> {
     }
 
     /// Reports a cluster that does not answer because half of its etcd members or more have no
-    /// running VM. The cure for a single such machine, its deletion, would wait for the quorum.
+    /// VM that is known to run. The cure for a single such machine, its deletion, would wait for
+    /// the quorum.
     pub(super) fn lost_quorum(&self, view: &ClusterView<'_>) -> Option<Finding> {
         // The second reports a failure most of a minute before the first.
         let mut probes = [REMOTE_CONNECTION_PROBE, "ControlPlaneAvailable"]
@@ -107,26 +108,34 @@ impl Explainer<'_> {
             let state = match member.vm {
                 Vm::Deleted => "is deleted",
                 Vm::Missing => "is missing at the site",
+                Vm::Unknown => "is in an unknown state",
                 Vm::Stopped | Vm::Running => "does not run",
             };
             format!("the VM of Machine {} {state}", member.name)
         };
         let states: Vec<_> = lost.iter().map(describe).collect();
+        let down = lost
+            .iter()
+            .filter(|member| member.vm != Vm::Unknown)
+            .count();
         let entry = Condition {
             type_: "quorum",
-            reason: if lost.len() < members.len() {
+            reason: if down == members.len() {
+                "AllLost"
+            } else if down * 2 >= members.len() {
                 "Lost"
             } else {
-                "AllLost"
+                "Doubtful"
             },
             ..probe
         };
         let Meaning::Problem(problem) = self.registry.find("Etcd", &entry)? else {
             return None;
         };
+        let verb = if down == lost.len() { "are" } else { "may be" };
         Some(Finding {
             message: format!(
-                "{} of {} members are lost: {}",
+                "{} of {} members {verb} lost: {}",
                 lost.len(),
                 members.len(),
                 states.join(", ")

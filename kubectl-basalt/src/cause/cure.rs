@@ -43,6 +43,8 @@ pub enum Vm {
     Running,
     /// It is switched off.
     Stopped,
+    /// The site does not know its state, so it may still run.
+    Unknown,
     /// The site has not found it, and the provider does not believe that yet.
     Missing,
     /// It no longer exists.
@@ -146,7 +148,7 @@ impl Etcd {
         let count = |vm| self.members.iter().filter(|member| member.vm == vm).count();
         if count(Vm::Missing) > 0 {
             Some(Objection::MayExist)
-        } else if count(Vm::Stopped) > 0 || count(Vm::Running) > survivors {
+        } else if count(Vm::Stopped) + count(Vm::Unknown) > 0 || count(Vm::Running) > survivors {
             Some(Objection::HasData)
         } else {
             (self.answers != Some(false)).then_some(Objection::MayAnswer)
@@ -177,6 +179,7 @@ impl Member {
                 match condition(infrastructure, "VMProvisioned").map(|found| found.reason) {
                     Some("VMNotFound") => Vm::Deleted,
                     Some("VMNotRunning") => Vm::Stopped,
+                    Some("VMStateUnknown") => Vm::Unknown,
                     // The provider waits half a minute before it reports that, because a site that
                     // starts may not list a VM.
                     _ => recorded_time(infrastructure, MACHINE_RECORD, "/missing_since")

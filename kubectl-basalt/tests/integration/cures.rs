@@ -26,13 +26,15 @@ fn is_destructive(cure: &str) -> bool {
     PATTERN.is_match(&cure.replace("not delete", ""))
 }
 
-/// A letter stands for a member that is healthy, unhealthy, stopped, missing or deleted.
+/// A letter stands for a member that is healthy, unhealthy, stopped, missing or deleted, and `?` for
+/// one whose VM has an unknown state.
 fn etcd(letters: &str, answers: bool) -> Etcd {
     let member = |(index, letter): (usize, char)| Member {
         name: index.to_string(),
         is_healthy: letter == 'h',
         vm: match letter {
             's' => Vm::Stopped,
+            '?' => Vm::Unknown,
             'm' => Vm::Missing,
             'd' => Vm::Deleted,
             _ => Vm::Running,
@@ -61,7 +63,7 @@ fn each_destructive_cure_is_marked() {
 fn a_marked_cure_is_given_only_if_it_is_safe() {
     use Destroys::{Data, Machine, Members};
     // The first member has the problem.
-    let states: [(&str, bool, &[Destroys]); 14] = [
+    let states: [(&str, bool, &[Destroys]); 16] = [
         ("h", true, &[]),
         ("u", false, &[]),
         ("s", false, &[]),
@@ -74,6 +76,8 @@ fn a_marked_cure_is_given_only_if_it_is_safe() {
         ("ssh", false, &[]),
         ("dsh", false, &[]),
         ("dmh", false, &[]),
+        ("d?h", false, &[]),
+        ("?", false, &[]),
         ("ddh", false, &[Members]),
         ("ddd", false, &[Members, Data]),
     ];

@@ -205,6 +205,7 @@ spec:
                           enum:
                           - RepairKeepsNewerData
                           - MachinePoweredOff
+                          - MachineStateUnknown
                           - NoFreeAddress
                           - LoadBalancerNotChecked
                           - WorkersKept

@@ -44,6 +44,11 @@ fn lose_quorum(type_: &str, reason: &str) {
         text::why(&state.explain(None).unwrap(), state.now).unwrap()
     };
     assert!(!lose("demo-kcp-84l6s", "VMNotFound").contains("lost its quorum"));
+    let text = lose("demo-kcp-fp5rf", "VMStateUnknown");
+    assert!(text.contains("2 of 3 members may be lost"), "{text}");
+    for claim in ["lost its quorum", "does not run", "basalt restore"] {
+        assert!(!text.contains(claim), "{text}");
+    }
     let text = lose("demo-kcp-fp5rf", "VMNotRunning");
     assert!(
         text.lines()

@@ -117,6 +117,7 @@ fn keeps_the_only_machine_of_a_silent_cluster_unless_its_vm_is_down() {
     for (reason, expected) in [
         ("Ready", false),
         ("SiteUnreachable", false),
+        ("VMStateUnknown", false),
         ("VMNotRunning", true),
         ("VMNotFound", true),
     ] {

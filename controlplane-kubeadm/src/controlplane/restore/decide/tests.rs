@@ -509,13 +509,15 @@ fn repairs_while_a_survivor_is_being_deleted() {
 }
 
 #[test]
-fn advises_to_start_a_vm_that_is_only_powered_off() {
-    let mut restore = repair(3, &[(1, 1)]);
-    restore.prerequisites.vms = [vm("m2", VmState::PoweredOff)].into();
-    assert_eq!(
-        warnings_of(&unreachable(3), &restore),
-        [WarningReason::MachinePoweredOff]
-    );
+fn warns_of_a_vm_that_may_bring_the_quorum_back() {
+    for (state, expected) in [
+        (VmState::PoweredOff, WarningReason::MachinePoweredOff),
+        (VmState::Unknown, WarningReason::MachineStateUnknown),
+    ] {
+        let mut restore = repair(3, &[(1, 1)]);
+        restore.prerequisites.vms = [vm("m2", state)].into();
+        assert_eq!(warnings_of(&unreachable(3), &restore), [expected]);
+    }
 }
 
 #[test]

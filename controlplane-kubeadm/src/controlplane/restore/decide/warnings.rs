@@ -25,10 +25,20 @@ pub(super) fn of(plan: &Plan, restore: &RestoreFacts) -> Vec<Warning> {
     let prerequisites = &restore.prerequisites;
     let mut warnings = Vec::new();
     let mut warn = |reason, message| warnings.push(Warning { reason, message });
-    for name in prerequisites
-        .machines(VmState::PoweredOff)
-        .filter(|name| !plan.safety_snapshot && plan.delete.contains(name))
-    {
+    let given_up = |state| {
+        let machines = prerequisites.machines(state);
+        machines.filter(|name| !plan.safety_snapshot && plan.delete.contains(name))
+    };
+    for name in given_up(VmState::Unknown) {
+        warn(
+            WarningReason::MachineStateUnknown,
+            format!(
+                "The site does not know whether the VM of Machine {name} runs: the return of its \
+                 host may bring the quorum back"
+            ),
+        );
+    }
+    for name in given_up(VmState::PoweredOff) {
         warn(
             WarningReason::MachinePoweredOff,
             format!(

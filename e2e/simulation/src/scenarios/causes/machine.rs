@@ -513,6 +513,20 @@ pub(super) const CASES: &[Case] = &[
             Ok(())
         },
     ),
+    Case::running(
+        DCS_MACHINE,
+        "VMStateUnknown",
+        |story| {
+            story.site.change_vm(ADDED, |vm| {
+                vm.state = PowerState::Transition.into();
+                vm.state_text = "unknown".into();
+            })
+        },
+        |story, _| {
+            story.site.start_vm(ADDED);
+            Ok(())
+        },
+    ),
     Case::anytime(
         DCS_MACHINE,
         "VMNotFound",

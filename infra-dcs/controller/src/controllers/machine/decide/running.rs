@@ -126,15 +126,18 @@ pub(super) fn decide_provisioned(facts: &Facts<'_>, owner: &Machine) -> Decision
         return provisioned.around(decision);
     }
     if vm.state() != PowerState::Running {
-        let stopped = false_condition(
-            condition_types::PROVISIONED,
-            MachineReason::VMNotRunning,
-            format!("the VM is {}", vm.state_text),
-        );
+        let (reason, message) = if vm.state_text == UNKNOWN {
+            let message = "the site does not know the state of the VM, which may still run";
+            (MachineReason::VMStateUnknown, message.to_owned())
+        } else {
+            let message = format!("the VM is {}", vm.state_text);
+            (MachineReason::VMNotRunning, message)
+        };
+        let not_ready = false_condition(condition_types::PROVISIONED, reason, message);
         provisioned
             .conditions
             .retain(|condition| condition.type_ != condition_types::PROVISIONED);
-        return provisioned.with(stopped).wait(Some(MISSING));
+        return provisioned.with(not_ready).wait(Some(MISSING));
     }
     let Some(ip) = facts.record.ip() else {
         if facts

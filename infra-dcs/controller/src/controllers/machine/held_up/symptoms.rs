@@ -26,6 +26,7 @@ const REASONS: &[MachineReason] = &[
     MachineReason::UnexpectedResponse,
     MachineReason::VMMidTransition,
     MachineReason::VMNotRunning,
+    MachineReason::VMStateUnknown,
     MachineReason::VMStopped,
 ];
 /// Time within which a VM is usually deleted, and a new Node becomes ready.

@@ -178,13 +178,13 @@ fn a_ready_node_outweighs_an_unknown_state_of_its_vm() {
         with_ready_node(in_unknown_state()).first_condition().1,
         "Provisioned"
     );
-    assert_eq!(in_unknown_state().first_condition().1, "VMNotRunning");
+    assert_eq!(in_unknown_state().first_condition().1, "VMStateUnknown");
 }
 
 #[rstest]
 #[case::node_is_unread(10, "InspectionFailed", "Provisioned")]
-#[case::node_is_silent(10, "NodeReadyUnknown", "VMNotRunning")]
-#[case::node_cannot_be_read(91, "InspectionFailed", "VMNotRunning")]
+#[case::node_is_silent(10, "NodeReadyUnknown", "VMStateUnknown")]
+#[case::node_cannot_be_read(91, "InspectionFailed", "VMStateUnknown")]
 fn waits_for_the_node_of_a_moved_vm_in_an_unknown_state(
     #[case] age: i64,
     #[case] of_node: &str,
