@@ -219,6 +219,7 @@ impl Replacer {
         }
         match self.pool_state(subject.template, namespace).await? {
             PoolState::Unusable(missing) => {
+                self.confirm_template(&subject, namespace).await?;
                 found.missing = Some(missing);
                 return Ok(found);
             }

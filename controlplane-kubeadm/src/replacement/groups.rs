@@ -140,6 +140,9 @@ impl Replacer {
                     Some(None) => {}
                 }
             }
+            if !causes.is_empty() {
+                self.confirm_deployment(&deployment, reader.cluster).await?;
+            }
             group.obstacle = causes.first().map(|cause| {
                 format!(
                     "MachineDeployment {} gets no new workers, because {cause}",

@@ -3,6 +3,7 @@
 
 mod act;
 pub(crate) mod control_plane;
+mod current;
 mod groups;
 pub(crate) mod stall;
 pub(crate) mod template;
