@@ -359,10 +359,7 @@ pub(super) const CASES: &[Case] = &[
         DCS_MACHINE,
         "AssumedOff",
         |story| {
-            story.site.change_vm(ADDED, |vm| {
-                vm.state = PowerState::Transition.into();
-                vm.state_text = "unknown".into();
-            });
+            lose_state(story);
             let patch =
                 json!({"metadata": {"annotations": {cluster_api::labels::ASSUMED_OFF: ""}}});
             story.store().merge(MACHINE, ADDED, patch);
@@ -513,20 +510,10 @@ pub(super) const CASES: &[Case] = &[
             Ok(())
         },
     ),
-    Case::running(
-        DCS_MACHINE,
-        "VMStateUnknown",
-        |story| {
-            story.site.change_vm(ADDED, |vm| {
-                vm.state = PowerState::Transition.into();
-                vm.state_text = "unknown".into();
-            })
-        },
-        |story, _| {
-            story.site.start_vm(ADDED);
-            Ok(())
-        },
-    ),
+    Case::running(DCS_MACHINE, "VMStateUnknown", lose_state, |story, _| {
+        story.site.start_vm(ADDED);
+        Ok(())
+    }),
     Case::anytime(
         DCS_MACHINE,
         "VMNotFound",
@@ -606,6 +593,13 @@ fn change(story: &Story<'_>, spec: Value) -> bool {
 
 fn hide(story: &Story<'_>, kind: &'static str, reason: Reason) -> bool {
     story.break_site(Defect::Unresolved(kind, reason))
+}
+
+fn lose_state(story: &Story<'_>) -> bool {
+    story.site.change_vm(ADDED, |vm| {
+        vm.state = PowerState::Transition.into();
+        vm.state_text = "unknown".into();
+    })
 }
 
 fn never_boot(story: &Story<'_>) -> bool {
