@@ -39,22 +39,27 @@ impl Replacer {
         Ok(())
     }
 
-    /// Fails if the spec of a `MachineDeployment` has changed since it was read.
-    pub(super) async fn confirm_deployment(
+    /// Fails if the spec of one of the `deployments` has changed since it was read.
+    pub(super) async fn confirm_deployments(
         &self,
-        deployment: &DynamicObject,
+        deployments: &[DynamicObject],
         cluster: &ObjectKey,
     ) -> Result<(), ReconcileError> {
+        if deployments.is_empty() {
+            return Ok(());
+        }
         let kind = "MachineDeployment";
-        let name = deployment.name_any();
         // The provider may list this kind, but not get it.
         let all = of_cluster(self.writer.client(), kind, cluster).await?;
-        let is_current = all.iter().any(|current| {
-            current.name_any() == name
-                && current.metadata.generation == deployment.metadata.generation
-        });
-        if !is_current {
-            return Err(changed(kind, &name));
+        for deployment in deployments {
+            let name = deployment.name_any();
+            let is_current = all.iter().any(|current| {
+                current.name_any() == name
+                    && current.metadata.generation == deployment.metadata.generation
+            });
+            if !is_current {
+                return Err(changed(kind, &name));
+            }
         }
         Ok(())
     }

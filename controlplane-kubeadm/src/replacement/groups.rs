@@ -109,6 +109,7 @@ impl Replacer {
             .as_ref()
             .map(|topology| topology.version.as_str());
         let mut groups = Vec::new();
+        let mut blocked = Vec::new();
         for deployment in
             of_cluster(self.writer.client(), "MachineDeployment", reader.cluster).await?
         {
@@ -141,7 +142,7 @@ impl Replacer {
                 }
             }
             if !causes.is_empty() {
-                self.confirm_deployment(&deployment, reader.cluster).await?;
+                blocked.push(deployment);
             }
             group.obstacle = causes.first().map(|cause| {
                 format!(
@@ -151,6 +152,7 @@ impl Replacer {
             });
             groups.push(group);
         }
+        self.confirm_deployments(&blocked, reader.cluster).await?;
         Ok(groups)
     }
 }
