@@ -31,6 +31,7 @@ pub async fn run(
     let [basic, offline, team] = shapes else {
         bail!("three clusters are required")
     };
+    before_its_class(&ClusterFile::of(environment, basic, progress)).await?;
     let basic = ClusterFile::new(environment, basic, progress).await?;
     // As an editor on Windows saves it, with the pools first.
     let text = example::read("basic", basic.shape)?;
@@ -84,6 +85,30 @@ pub async fn run(
 
     file::delete_all(environment, shapes, progress).await?;
     identity::delete_identity(environment, "blue").await
+}
+
+/// Applies a Cluster before its class, so that core stores it without defaults and adds them later.
+/// It has no pools, and so gets no VM.
+async fn before_its_class(file: &ClusterFile<'_>) -> Result<()> {
+    let shape = file.shape;
+    let prerequisites = example::prerequisites(shape)?;
+    let mut early = prerequisites.clone();
+    early.extend(example::in_namespace(
+        &example::read("basic", shape)?,
+        shape,
+    )?);
+    early.retain(|object| object["kind"] == "Namespace" || object["kind"] == "Cluster");
+    steps::apply_as_user(file.environment, &early).await?;
+    let cluster = format!("cluster/{}", shape.name);
+    let get_port = format!("get {cluster} --output jsonpath={{.spec.topology..value.port}}");
+    let port = file.expect(&get_port, 0).await?;
+    ensure!(port.is_empty(), "the Cluster already has the port {port}");
+
+    steps::apply_as_user(file.environment, &prerequisites).await?;
+    let wait =
+        format!("wait {cluster} --for jsonpath={{.spec.infrastructureRef.name}} --timeout 3m");
+    file.expect(&wait, 0).await?;
+    file.expect(&format!("delete {cluster}"), 0).await.map(drop)
 }
 
 async fn of_team<'a>(

@@ -67,6 +67,9 @@
 - {variables: {controlPlaneMaxSurge: 0}, shows: ['"maxSurge":0']}
 ---
 - {variables: {controlPlaneEndpoint: {vrid: 200}}, refused: cannot be changed}
+- {variables: {controlPlaneEndpoint: {host: 127.0.0.9}}, refused: cannot be changed}
+- {variables: {controlPlaneEndpoint: {port: 443}}, refused: cannot be changed}
+- {variables: {controlPlaneEndpoint: {interface: eth1}}, refused: cannot be changed}
 - {variables: {size: {memoryMb: 4096}}, refused: "size.memoryMb; did you mean memoryMB?"}
 - {variables: {timeServer: [a]}, refused: "did you mean timeServers?"}
 - {workers: {workers: {replica: 2}}, refused: "did you mean replicas?"}

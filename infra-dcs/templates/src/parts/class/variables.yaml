@@ -27,7 +27,11 @@
         message: with vrid, host must be an IPv4 address
       - rule: "!has(self.interface) || has(self.vrid)"
         message: interface needs vrid
-      - rule: self == oldSelf
+      # Core stores a Cluster without defaults if it arrives before the class is ready, and adds them with the next change.
+      - rule: >-
+          self.host == oldSelf.host && self.port == (has(oldSelf.port) ? oldSelf.port : 6443) &&
+          has(self.vrid) == has(oldSelf.vrid) && (!has(self.vrid) || self.vrid == oldSelf.vrid) &&
+          has(self.interface) == has(oldSelf.interface) && (!has(self.interface) || self.interface == oldSelf.interface)
         message: cannot be changed; create another cluster instead
 - name: certSANs
   required: false
