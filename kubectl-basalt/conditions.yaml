@@ -614,6 +614,7 @@ DCSMachine:
       cause: The VM runs, but its node has not joined the cluster.
       cure: >-
         Read the console of the VM in DCS. Check that the VM can reach the control plane endpoint from its port group.
+        If a Node already has its name, follow the runbook "Stale Node".
   CDROMDetached:
     Detached: The boot medium is detached.
     WaitingForNode: {waits: others, cause: The boot medium remains attached until the node has joined.}

@@ -42,6 +42,7 @@ label-infrastructure: a template whose machines have labels of their own
 label-referenced-secret: a Secret that the move would leave behind
 machine-adopt: a VM that an earlier process created but did not record
 machine-delete-owner: a worker on a dead host
+machine-delete-stale-node: a Node that core has failed to delete
 machine-detach-volume: a volume that others have attached
 machine-forget-entry: two machines that record one address
 machine-grow-disk: a system disk larger than the template's

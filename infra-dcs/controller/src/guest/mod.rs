@@ -265,9 +265,12 @@ pub fn encryption_file(format: Format, value: &[u8]) -> Option<Zeroizing<String>
     has_file.then(|| Zeroizing::new(text.unwrap_or_default()))
 }
 
+/// Start of each provider ID. The name of the `DCSMachine` follows.
+pub const PROVIDER_ID_PREFIX: &str = "dcs://";
+
 /// Returns the provider ID of a machine. The kubelet sets the same ID on the Node.
 pub fn provider_id(machine: &str) -> String {
-    format!("dcs://{machine}")
+    format!("{PROVIDER_ID_PREFIX}{machine}")
 }
 
 /// Returns the IP addresses for the serving certificate of the kubelet.

@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use environment::{process, providers::DCS, steps, versions, wait};
-use kube::ResourceExt;
+use environment::{management, process, providers::DCS, steps, versions, wait};
+use k8s_openapi::api::core::v1::Node;
+use kube::{
+    Api, ResourceExt,
+    api::{ListParams, PostParams},
+};
 use reqwest::Method;
 use serde_json::json;
 
@@ -29,6 +33,7 @@ pub enum Case {
     ForgottenMember,
     MovedDeletion,
     DeletedWhileStarting,
+    StaleNode,
     DeadHost,
     UnusableFailureDomain,
     PoolOfEarlierRelease,
@@ -50,6 +55,7 @@ pub const OF_OUTAGES: &[Case] = &[
     Case::ForgottenMember,
     Case::MovedDeletion,
     Case::DeletedWhileStarting,
+    Case::StaleNode,
     Case::DeadHost,
     Case::UnusableFailureDomain,
     Case::PoolOfEarlierRelease,
@@ -111,6 +117,7 @@ impl Case {
             Self::ForgottenMember => forgotten_member(world).await,
             Self::MovedDeletion => moved_deletion(world).await,
             Self::DeletedWhileStarting => deleted_while_starting(world).await,
+            Self::StaleNode => stale_node(world).await,
             Self::DeadHost => dead_host(world).await,
             Self::UnusableFailureDomain => unusable_failure_domain(world).await,
             Self::PoolOfEarlierRelease => pool_of_earlier_release(world).await,
@@ -177,6 +184,31 @@ async fn deleted_while_starting(world: &mut World<'_>) -> Result<()> {
     let with_both = world.shape.clone();
     world.scale_workers(1).await?;
     steps::nodes_ready(world.environment, &with_both, world.progress).await?;
+    steps::nodes_ready(world.environment, &world.shape, world.progress).await
+}
+
+/// Puts the Node of a deleted worker back, as if core had given up its deletion. The successor with
+/// that hostname must get a Node of its own.
+async fn stale_node(world: &mut World<'_>) -> Result<()> {
+    let kubeconfig = steps::kubeconfig(world.environment, &world.shape).await?;
+    let nodes: Api<Node> = Api::all(management::client(&kubeconfig).await?);
+    scale_and_wait(world, 2).await?;
+    let earlier = nodes.list(&ListParams::default()).await?;
+    scale_and_wait(world, 1).await?;
+    let kept = nodes.list(&ListParams::default()).await?;
+    let mut stale = earlier
+        .into_iter()
+        .find(|node| kept.iter().all(|kept| kept.uid() != node.uid()))
+        .context("no Node was deleted")?;
+    stale.metadata.resource_version = None;
+    nodes.create(&PostParams::default(), &stale).await?;
+    scale_and_wait(world, 2).await?;
+    scale_and_wait(world, 1).await
+}
+
+async fn scale_and_wait(world: &mut World<'_>, workers: u32) -> Result<()> {
+    world.scale_workers(workers).await?;
+    steps::available(world.environment, &world.shape, world.progress).await?;
     steps::nodes_ready(world.environment, &world.shape, world.progress).await
 }
 

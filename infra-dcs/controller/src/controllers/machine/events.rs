@@ -11,6 +11,8 @@ manager::event_reasons! {
     /// The VM is created, but two of its settings contradict each other, which may keep its node
     /// from working.
     SETTINGS_DOUBTFUL = "SettingsDoubtful";
+    /// The Node of a deleted machine still had the hostname of this new machine, and was deleted.
+    STALE_NODE_DELETED = "StaleNodeDeleted";
     /// A volume that others had attached to the VM was detached and kept before the VM was deleted.
     VOLUME_DETACHED = "VolumeDetached";
     /// The VM was kept because of the annotation `cpaas.io/retain-vm`, and its address remains in

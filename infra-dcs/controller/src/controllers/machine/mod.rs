@@ -18,6 +18,7 @@ mod pool_difference;
 mod queue;
 mod service_addresses;
 mod settings;
+mod stale_node;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ use kube::ResourceExt;
 use manager::{
     ErrorCategory, EventRecorder, Manager, ObjectKey, Outcome, ReconcileError, Reconciler,
     StatusDelay, Writer, clock::Clock, random::Random, secrets::SecretCache,
+    workload::WorkloadClusters,
 };
 
 use act::CheckedPlacements;
@@ -65,6 +67,7 @@ pub struct MachineReconciler {
     caches: Caches,
     writer: Writer,
     secrets: SecretCache,
+    workload: WorkloadClusters,
     events: EventRecorder,
     clock: Arc<dyn Clock>,
     random: Arc<dyn Random>,
@@ -152,6 +155,7 @@ impl MachineReconciler {
             caches: caches.clone(),
             writer: manager.writer(),
             secrets: manager.secrets(),
+            workload: manager.workload(),
             events: manager.events(),
             clock: manager.clock(),
             random: manager.random(),

@@ -5,6 +5,7 @@ mod address_claim;
 mod boot_data;
 mod boot_media;
 mod encryption_key;
+mod hostname;
 mod limits;
 mod vm;
 mod vm_calls;
@@ -55,6 +56,7 @@ pub const EFFECTS: &[&str] = &[
     "machine-begin-attempt",
     "machine-create-encryption-secret",
     "machine-ask-disks",
+    "machine-delete-stale-node",
     "machine-begin-upload",
     "machine-put-media",
     "machine-record-media",
@@ -272,7 +274,13 @@ impl MachineReconciler {
             Err(StepError::Blocked(blocked)) => return Ok(StepOutcome::Blocked(blocked)),
             Err(StepError::Failed(error)) => return Err(error),
         };
-        match self.placements.require(context, &site, step) {
+        let step = self.placements.require(context, &site, step);
+        // The guest cannot join without its medium. The check comes twice, because the API server
+        // has just been unreachable if a Node was left.
+        if matches!(step, Step::CreateVm | Step::UploadMedia(_)) {
+            self.free_hostname(context).await;
+        }
+        match step {
             Step::ResolvePlacement => self.resolve(context, &site).await,
             Step::UploadMedia(vm) => self.upload_media(context, &site, &vm).await,
             Step::CreateVm => self.create(context, &site).await,
