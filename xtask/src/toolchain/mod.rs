@@ -303,10 +303,19 @@ impl Module {
 
     /// Returns the version of the module in `go.mod`, such as `v1.36.3`.
     pub fn version(&self) -> Result<String> {
+        self.version_of(self.versioned_by)
+    }
+
+    /// Returns the version of a package, because one `go.mod` can pin several products. A package
+    /// of our own has the version of the module.
+    fn version_of(&self, package: &str) -> Result<String> {
         let file = self.source().join("go.mod");
         let text =
             fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        required_version(&text, self.versioned_by)
+        let parents = iter::successors(Some(package), |path| Some(path.rsplit_once('/')?.0));
+        parents
+            .chain([self.versioned_by])
+            .find_map(|module| required_version(&text, module))
             .map(str::to_owned)
             .with_context(|| format!("{} does not require {}", file.display(), self.versioned_by))
     }
@@ -403,7 +412,7 @@ impl Module {
         command::run(&mut build, &stage)
             .with_context(|| format!("building {binary} from {}", self.folder))?;
         fs::rename(&part, into.join(binary))?;
-        stage.done(self.version()?);
+        stage.done(self.version_of(package)?);
         Ok(())
     }
 
@@ -587,4 +596,19 @@ pub fn link(chosen: &[(impl AsRef<str>, PathBuf)]) -> Result<PathBuf> {
         }
     }
     Ok(bin)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_program_has_the_version_of_its_own_product() {
+        let speaker = ADD_ONS.version_of("go.universe.tf/metallb/speaker");
+        assert_eq!(speaker.unwrap(), ADD_ONS.version().unwrap());
+        let provisioner = ADD_ONS.version_of("github.com/rancher/local-path-provisioner");
+        assert_ne!(provisioner.unwrap(), ADD_ONS.version().unwrap());
+        let own_main = CERT_MANAGER.version_of(".");
+        assert_eq!(own_main.unwrap(), CERT_MANAGER.version().unwrap());
+    }
 }
