@@ -303,21 +303,26 @@ impl Module {
 
     /// Returns the version of the module in `go.mod`, such as `v1.36.3`.
     pub fn version(&self) -> Result<String> {
-        self.version_of(self.versioned_by)
+        let file = self.source().join("go.mod");
+        required_version(&self.go_mod()?, self.versioned_by)
+            .map(str::to_owned)
+            .with_context(|| format!("{} does not require {}", file.display(), self.versioned_by))
     }
 
     /// Returns the version of a package, because one `go.mod` can pin several products. A package
     /// of our own has the version of the module.
-    fn version_of(&self, package: &str) -> Result<String> {
+    fn package_version(&self, package: &str) -> Result<String> {
+        let text = self.go_mod()?;
+        let mut parents = iter::successors(Some(package), |path| Some(path.rsplit_once('/')?.0));
+        match parents.find_map(|module| required_version(&text, module)) {
+            Some(version) => Ok(version.to_owned()),
+            None => self.version(),
+        }
+    }
+
+    fn go_mod(&self) -> Result<String> {
         let file = self.source().join("go.mod");
-        let text =
-            fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        let parents = iter::successors(Some(package), |path| Some(path.rsplit_once('/')?.0));
-        parents
-            .chain([self.versioned_by])
-            .find_map(|module| required_version(&text, module))
-            .map(str::to_owned)
-            .with_context(|| format!("{} does not require {}", file.display(), self.versioned_by))
+        fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
     }
 
     /// Returns the source directory in Go's module cache. Downloads the module if it is missing.
@@ -412,7 +417,7 @@ impl Module {
         command::run(&mut build, &stage)
             .with_context(|| format!("building {binary} from {}", self.folder))?;
         fs::rename(&part, into.join(binary))?;
-        stage.done(self.version_of(package)?);
+        stage.done(self.package_version(package)?);
         Ok(())
     }
 
@@ -604,11 +609,11 @@ mod tests {
 
     #[test]
     fn each_program_has_the_version_of_its_own_product() {
-        let speaker = ADD_ONS.version_of("go.universe.tf/metallb/speaker");
+        let speaker = ADD_ONS.package_version("go.universe.tf/metallb/speaker");
         assert_eq!(speaker.unwrap(), ADD_ONS.version().unwrap());
-        let provisioner = ADD_ONS.version_of("github.com/rancher/local-path-provisioner");
+        let provisioner = ADD_ONS.package_version("github.com/rancher/local-path-provisioner");
         assert_ne!(provisioner.unwrap(), ADD_ONS.version().unwrap());
-        let own_main = CERT_MANAGER.version_of(".");
+        let own_main = CERT_MANAGER.package_version(".");
         assert_eq!(own_main.unwrap(), CERT_MANAGER.version().unwrap());
     }
 }
