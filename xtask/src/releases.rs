@@ -48,6 +48,25 @@ pub fn earlier() -> Result<Vec<Release>> {
     Ok(earlier)
 }
 
+/// Builds the providers of the [earlier] releases that are not in the cache.
+pub fn build_earlier(progress: &Progress) -> Result<()> {
+    let directory = paths::cache().join("releases");
+    fs::create_dir_all(&directory)?;
+    let only_this_run = fs::File::open(&directory)?;
+    only_this_run.lock()?;
+
+    // The releases have most dependencies in common, so they share one target directory. It takes
+    // gigabytes, and a release never changes, so only the programs are kept.
+    let target = directory.join("target");
+    for release in earlier()? {
+        release.build(&target, progress)?;
+    }
+    if target.is_dir() {
+        fs::remove_dir_all(target)?;
+    }
+    Ok(())
+}
+
 /// What `cargo xtask bundle` needs of a release.
 pub struct Built {
     /// The program `xtask` of that release.
@@ -149,7 +168,7 @@ impl Release {
     }
 
     /// Builds the programs of the providers, unless they are in the cache.
-    pub fn build(&self, progress: &Progress) -> Result<()> {
+    fn build(&self, target: &Path, progress: &Progress) -> Result<()> {
         let programs = providers::programs(self.providers().map(|(provider, _)| provider));
         let directory = self.binaries();
         if directory.is_dir() {
@@ -162,27 +181,27 @@ impl Release {
         let archive = tempfile::NamedTempFile::new()?;
         let output = format!("--output={}", archive.path().display());
         command::git(&workspace, &["archive", &output, &self.commit])?;
-        tar::Archive::new(archive.reopen()?).unpack(&source)?;
+        let mut sources = tar::Archive::new(archive.reopen()?);
+        // With the old times of the commit, cargo would reuse the crates of another release.
+        sources.set_preserve_mtime(false);
+        sources.unpack(&source)?;
 
-        let target = source.join("target");
         let mut cargo = command::cargo();
         cargo
             .current_dir(&source)
-            .env("CARGO_TARGET_DIR", &target)
+            .env("CARGO_TARGET_DIR", target)
             .env("CARGO_INCREMENTAL", "0")
             .env("CARGO_PROFILE_DEV_DEBUG", "false")
             .args(["build", "--locked"])
             .args(programs.iter().map(|name| format!("--bin={name}")));
         command::run(&mut cargo, &stage)?;
 
-        // The rest of the build takes gigabytes, and a release never changes.
         let kept = target.join("kept");
         fs::create_dir_all(&kept)?;
         for name in programs {
             fs::copy(target.join("debug").join(name), kept.join(name))?;
         }
         fs::rename(kept, directory)?;
-        fs::remove_dir_all(target)?;
         stage.done("");
         Ok(())
     }

@@ -83,11 +83,7 @@ pub fn provide_needs(
                 etcd::directory(etcd::PINNED, progress)?;
             }
             Need::KubernetesTests => crate::test_images::prepare(prepared, progress)?,
-            Need::EarlierReleases => {
-                for release in releases::earlier()? {
-                    release.build(progress)?;
-                }
-            }
+            Need::EarlierReleases => releases::build_earlier(progress)?,
             Need::FirstBundle => _ = releases::first_with_bundle(progress)?,
             Need::LastBundle => _ = releases::last_with_bundle(progress)?,
             Need::ManagementImages => crate::add_ons::prepare_management(prepared, progress)?,
