@@ -50,10 +50,8 @@ pub fn earlier() -> Result<Vec<Release>> {
 
 /// Builds the providers of the [earlier] releases that are not in the cache.
 pub fn build_earlier(progress: &Progress) -> Result<()> {
-    let directory = paths::cache().join("releases");
-    fs::create_dir_all(&directory)?;
-    let only_this_run = fs::File::open(&directory)?;
-    only_this_run.lock()?;
+    let directory = cache();
+    let _only_this_run = wait_for_lock(&directory, progress)?;
 
     // The releases have most dependencies in common, so they share one target directory. It takes
     // gigabytes, and a release never changes, so only the programs are kept.
@@ -65,6 +63,26 @@ pub fn build_earlier(progress: &Progress) -> Result<()> {
         fs::remove_dir_all(target)?;
     }
     Ok(())
+}
+
+/// Returns the directory with the sources and the programs of all releases.
+fn cache() -> PathBuf {
+    paths::cache().join("releases")
+}
+
+/// Locks a directory until the returned handle is dropped. Another run can hold it for half an
+/// hour, so the wait is a stage.
+fn wait_for_lock(directory: &Path, progress: &Progress) -> Result<fs::File> {
+    fs::create_dir_all(directory)?;
+    let lock = fs::File::open(directory)?;
+    if lock.try_lock().is_err() {
+        let stage = progress.stage("wait for another run");
+        stage.detail("it builds the earlier releases");
+        lock.lock()
+            .with_context(|| format!("cannot lock {}", directory.display()))?;
+        stage.done("");
+    }
+    Ok(lock)
 }
 
 /// What `cargo xtask bundle` needs of a release.
@@ -159,7 +177,7 @@ impl Release {
 
     /// Returns the directory with the sources, in the cache.
     pub fn source(&self) -> PathBuf {
-        paths::cache().join("releases").join(self.name())
+        cache().join(self.name())
     }
 
     /// Returns the directory with the programs, in the cache.
@@ -204,5 +222,31 @@ impl Release {
         fs::rename(kept, directory)?;
         stage.done("");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{thread, time::Duration};
+
+    use super::*;
+
+    #[test]
+    fn a_second_run_says_that_it_waits() {
+        let directory = tempfile::tempdir().unwrap();
+        let progress = Progress::default();
+        let first = wait_for_lock(directory.path(), &progress).unwrap();
+        assert!(progress.finished().is_empty());
+
+        thread::scope(|scope| {
+            let second = scope.spawn(|| wait_for_lock(directory.path(), &progress));
+            while progress.running().is_empty() && !second.is_finished() {
+                thread::sleep(Duration::from_millis(1));
+            }
+            let running = progress.running();
+            drop(first);
+            assert_eq!(running, ["wait for another run"]);
+            second.join().unwrap().unwrap();
+        });
     }
 }
