@@ -241,7 +241,7 @@ impl ControlPlaneReconciler {
         let outcome = result?;
         let status_delay = written?;
         if completed {
-            self.actor.remove_finalizer(&observed.control_plane).await?;
+            self.actor.remove_finalizer(&observed).await?;
             self.forget(key);
             self.secrets.forget(&ObjectKey::of(&*observed.cluster));
             self.workload.forget(&ObjectKey::of(&*observed.cluster));

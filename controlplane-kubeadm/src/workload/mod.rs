@@ -24,7 +24,7 @@ pub use admission::refusal_of_new_machine;
 pub use cluster_info::publish_for_joins;
 pub use kubeadm_config::{DesiredKubeadmConfig, ensure_rbac, write_kubeadm_config};
 pub use machines::{Answer, DirectConnector, MachineConnector};
-pub use nodes::{delete_nodes_without_machine, mark_leaving};
+pub use nodes::{ListedNode, delete_node, list_nodes, mark_leaving};
 pub use open_etcd::OpenEtcd;
 pub use pods::{EtcdConnection, PodConnector, PortForwardConnector, Visitor};
 pub use read::{EtcdAccess, is_initialized, read};

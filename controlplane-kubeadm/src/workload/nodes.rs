@@ -15,34 +15,42 @@ use super::{Error, read::with_timeout};
 /// Annotation in which core Cluster API records the Machine of a Node.
 const MACHINE: &str = "cluster.x-k8s.io/machine";
 
-/// Deletes the Nodes that belonged to a Machine which is not in `machines`. Nodes that never had
-/// one are kept. Returns the provider IDs of the remaining Nodes.
-pub async fn delete_nodes_without_machine(
-    client: &WorkloadClient,
-    machines: &[String],
-) -> Result<Vec<String>, Error> {
+/// What identifies a Node and its Machine.
+pub struct ListedNode {
+    name: String,
+    uid: Option<String>,
+    /// Name of its Machine; `None` if it never had one.
+    pub machine: Option<String>,
+    /// Its provider ID.
+    pub provider_id: Option<String>,
+}
+
+/// Lists all Nodes.
+pub async fn list_nodes(client: &WorkloadClient) -> Result<Vec<ListedNode>, Error> {
     let api: Api<Node> = Api::all(client.client().clone());
-    let mut remaining = Vec::new();
-    let without_machine = |node: Node| {
-        let machine = node.annotations().get(MACHINE);
-        if machine.is_some_and(|machine| !machines.contains(machine)) {
-            return Some((node.name_any(), node.metadata.uid));
-        }
-        remaining.extend(node.spec.and_then(|spec| spec.provider_id));
-        None
+    let reduce = |node: Node| {
+        Some(ListedNode {
+            name: node.name_any(),
+            machine: node.annotations().get(MACHINE).cloned(),
+            uid: node.metadata.uid,
+            provider_id: node.spec.and_then(|spec| spec.provider_id),
+        })
     };
-    let listing = size_limit::list(&api, ListParams::default(), without_machine);
-    for (name, uid) in with_timeout(async { Ok(listing.await?) }).await? {
-        let options = DeleteParams::default().preconditions(Preconditions {
-            uid,
-            resource_version: None,
-        });
-        match api.delete(&name, &options).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => {}
-            deleted => _ = deleted?,
-        }
+    let listing = size_limit::list(&api, ListParams::default(), reduce);
+    with_timeout(async { Ok(listing.await?) }).await
+}
+
+/// Deletes a Node, but no later one with its name.
+pub async fn delete_node(client: &WorkloadClient, node: ListedNode) -> Result<(), Error> {
+    let api: Api<Node> = Api::all(client.client().clone());
+    let options = DeleteParams::default().preconditions(Preconditions {
+        uid: node.uid,
+        resource_version: None,
+    });
+    match api.delete(&node.name, &options).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+        deleted => Ok(deleted.map(drop)?),
     }
-    Ok(remaining)
 }
 
 /// Asks the API server on a Node to stop.

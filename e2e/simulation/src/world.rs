@@ -252,6 +252,14 @@ impl World {
         }
     }
 
+    /// Cuts each process of the providers off the network. Responses on their way are lost.
+    #[cfg(test)]
+    pub fn isolate_providers(&self, time: Duration) {
+        for instance in &*self.instances.lock() {
+            instance.network().isolate(time);
+        }
+    }
+
     /// Returns the flag that is set during [`World::pause`].
     pub fn pause_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.environment.is_paused)

@@ -13,6 +13,7 @@ mod machine_creation;
 mod machine_updates;
 mod maintain;
 mod managed_fields;
+mod nodes;
 mod prepare;
 pub(super) mod secrets;
 mod space;
@@ -23,6 +24,7 @@ use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
 use cluster_api::{
     labels::{CLUSTER_NAME, CONTROL_PLANE},
+    owner,
     v1beta2::{Cluster, ContractReference, Machine},
 };
 use kube::{ResourceExt, api::ListParams};
@@ -145,16 +147,19 @@ impl Actor {
         .await
     }
 
-    /// Removes this provider's finalizer, so that the API server deletes the control plane.
-    pub async fn remove_finalizer(
-        &self,
-        control_plane: &KubeadmControlPlane,
-    ) -> Result<(), ReconcileError> {
-        fault::around(
-            "remove-finalizer",
-            self.writer.remove_finalizer(control_plane, FINALIZER),
-        )
-        .await
+    /// Removes this provider's finalizer, so that the API server deletes the control plane. Fails if
+    /// it has a Machine that the cache lacks, whose pre-terminate hook nobody would remove.
+    pub async fn remove_finalizer(&self, observed: &ManagementState) -> Result<(), ReconcileError> {
+        let is_own = |machine: &Arc<Machine>| {
+            let controller = owner::controller_of(&machine.metadata);
+            controller.is_some_and(|controller| observed.desired.is_referenced_by(controller))
+        };
+        if self.live_machines(observed).await?.iter().any(is_own) {
+            return Err(outdated_machines());
+        }
+        let control_plane = &*observed.control_plane;
+        let removal = self.writer.remove_finalizer(control_plane, FINALIZER);
+        fault::around("remove-finalizer", removal).await
     }
 
     /// Adds the Cluster to the owners of the infrastructure template.
@@ -166,7 +171,7 @@ impl Actor {
             return Ok(());
         };
         let owners = template.owner_references.as_deref().unwrap_or_default();
-        let cluster = cluster_api::owner::reference(&*observed.cluster);
+        let cluster = owner::reference(&*observed.cluster);
         // An owner reference with an outdated API version has to be replaced.
         if owners
             .iter()
@@ -207,6 +212,17 @@ impl Actor {
         Ok(())
     }
 
+    /// Lists the Machines with a label selector from the API server.
+    async fn list_machines(
+        &self,
+        observed: &ManagementState,
+        selector: &str,
+    ) -> Result<Vec<Machine>, ReconcileError> {
+        let machines = self.writer.api::<Machine>(&observed.desired.namespace);
+        let parameters = ListParams::default().labels(selector);
+        Ok(machines.list(&parameters).await?.items)
+    }
+
     /// Lists the control plane Machines of the cluster from the API server.
     pub(super) async fn live_machines(
         &self,
@@ -216,11 +232,7 @@ impl Actor {
             "{CLUSTER_NAME}={},{CONTROL_PLANE}",
             observed.cluster.name_any()
         );
-        let listed = self
-            .writer
-            .api::<Machine>(&observed.desired.namespace)
-            .list(&ListParams::default().labels(&selector))
-            .await?;
+        let listed = self.list_machines(observed, &selector).await?;
         Ok(listed
             .into_iter()
             .filter(|machine| !machine.is_assumed_off())
@@ -242,10 +254,7 @@ impl Actor {
         if states(&self.live_machines(observed).await?) == states(&observed.machines) {
             return Ok(());
         }
-        Err(ReconcileError::new(
-            ErrorCategory::Conflict,
-            "the cache does not have the current Machines yet",
-        ))
+        Err(outdated_machines())
     }
 
     /// Fails if the Cluster is paused although the cache does not show it. The Machines that
@@ -343,7 +352,7 @@ impl ControlPlaneReconciler {
             return Ok(Outcome::Requeue(REQUEUE_AFTER_STEP));
         }
         if decide::succession::applies(&report.facts) {
-            succession::delete_left_nodes(observed, inspection).await;
+            self.actor.delete_left_nodes(observed, inspection).await;
         }
         let performed = self
             .perform_step(key, observed, inspection, report, decision)
@@ -624,6 +633,13 @@ fn config_reference(name: &str) -> ContractReference {
         kind: "KubeadmConfig".to_owned(),
         name: name.to_owned(),
     }
+}
+
+fn outdated_machines() -> ReconcileError {
+    ReconcileError::new(
+        ErrorCategory::Conflict,
+        "the cache does not have the current Machines yet",
+    )
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Effects after all control plane Machines were deleted.
 
-use cluster_api::labels::{EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT};
-use kube::ResourceExt;
+use cluster_api::{
+    labels::{EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT},
+    v1beta2::Machine,
+};
 use manager::{ReconcileError, fault};
 use serde_json::json;
 
@@ -9,7 +11,7 @@ use super::{
     super::observe::{ManagementState, WorkloadInspection},
     Actor,
 };
-use crate::{api::names::AWAITS_SUCCESSOR, workload};
+use crate::api::names::AWAITS_SUCCESSOR;
 
 impl Actor {
     /// Records that Machines await their successors, and exempts them from the drain.
@@ -25,19 +27,21 @@ impl Actor {
         }
         Ok(())
     }
-}
 
-/// Deletes the Nodes of Machines that are gone with their VMs. Core Cluster API leaves them while
-/// all control plane Machines are deleted, and a new machine with such a name cannot join. A failure
-/// must not hold up the successors, so the next reconcile tries again.
-pub(super) async fn delete_left_nodes(observed: &ManagementState, inspection: &WorkloadInspection) {
-    let (Some(client), Ok(_)) = (&inspection.client, &inspection.workload) else {
-        return;
-    };
-    let own = observed.machines.iter().map(|machine| machine.name_any());
-    let machines: Vec<_> = own.chain(observed.other_machines.clone()).collect();
-    let deletion = workload::delete_nodes_without_machine(client, &machines);
-    if let Err(error) = fault::around("delete-left-nodes", deletion).await {
-        tracing::warn!(%error, "Cannot delete the Nodes of deleted Machines.");
+    /// Deletes the Nodes of Machines that are gone with their VMs. Core Cluster API leaves them
+    /// while all control plane Machines are deleted, and a new machine with such a name cannot join.
+    /// A failure must not hold up the successors, so the next reconcile tries again.
+    pub(super) async fn delete_left_nodes(
+        &self,
+        observed: &ManagementState,
+        inspection: &WorkloadInspection,
+    ) {
+        let (Some(client), Ok(_)) = (&inspection.client, &inspection.workload) else {
+            return;
+        };
+        let deletion = self.delete_nodes_without_machine(observed, client, Machine::is_assumed_off);
+        if let Err(error) = fault::around("delete-left-nodes", deletion).await {
+            tracing::warn!(%error, "Cannot delete the Nodes of deleted Machines.");
+        }
     }
 }

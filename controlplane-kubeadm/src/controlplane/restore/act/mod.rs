@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_api::{
     conditions::{ConditionUpdate, types::READY, update_conditions},
     labels::{ASSUMED_OFF, EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT, QUORUM_LOST, SKIP_REMEDIATION},
-    v1beta2::Cluster,
+    v1beta2::{Cluster, Machine},
 };
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -345,10 +345,7 @@ impl ControlPlaneReconciler {
                 "spec": {"deletion": {"nodeDeletionTimeoutSeconds": NODE_DELETION_TIMEOUT}},
             });
             let key = ObjectKey::of(&**machine);
-            let patched = self
-                .actor
-                .writer
-                .merge_unchecked::<cluster_api::v1beta2::Machine>(&key, &patch);
+            let patched = self.actor.writer.merge_unchecked::<Machine>(&key, &patch);
             fault::around("fence-machine", patched).await?;
         }
         Ok(())
@@ -406,18 +403,16 @@ impl ControlPlaneReconciler {
             )
             .await?;
         }
-        let own = observed.machines.iter().filter(|machine| {
-            !machine.is_deleting() || machine.annotations().contains_key(CLEANUP_HOOK)
-        });
-        let machines: Vec<_> = own
-            .map(|machine| machine.name_any())
-            .chain(observed.other_machines.iter().cloned())
-            .collect();
-        let nodes = fault::around(
-            "delete-nodes",
-            workload::delete_nodes_without_machine(client, &machines),
-        )
-        .await?;
+        let has_left = |machine: &Machine| {
+            let is_released = machine.is_control_plane()
+                && machine.is_deleting()
+                && !machine.annotations().contains_key(CLEANUP_HOOK);
+            is_released || machine.is_assumed_off()
+        };
+        let deletion = self
+            .actor
+            .delete_nodes_without_machine(observed, client, has_left);
+        let nodes = fault::around("delete-nodes", deletion).await?;
         if restore.spec.is_repair() {
             return Ok(Vec::new());
         }

@@ -5,12 +5,17 @@ use std::sync::Arc;
 use rstest::rstest;
 
 use super::*;
-use crate::{journal::Done, kinds::NODE, store::finalizers, world::testing::play};
+use crate::{
+    journal::Done,
+    kinds::NODE,
+    store::{Kind, finalizers},
+    world::testing::play,
+};
 
 /// Far less than the time that a Machine gets to join.
 const SOON: Duration = Duration::from_secs(120);
 
-async fn running(world: &World, replicas: u64) -> Result<Configuration, Violation> {
+fn create(world: &World, replicas: u64) -> Configuration {
     let configuration = Configuration {
         replicas,
         max_surge: u64::from(replicas == 1),
@@ -19,6 +24,11 @@ async fn running(world: &World, replicas: u64) -> Result<Configuration, Violatio
     };
     start(world, &configuration, None);
     create_cluster(&world.user, &configuration, false);
+    configuration
+}
+
+async fn running(world: &World, replicas: u64) -> Result<Configuration, Violation> {
+    let configuration = create(world, replicas);
     wait_until_updated(world, replicas).await?;
     sleep(Duration::from_secs(30)).await;
     Ok(configuration)
@@ -40,6 +50,27 @@ async fn is_deleted_soon(world: &World, select: impl Fn(&Value) -> bool) -> Done
                 .ok_or("the machine remains".into())
         })
         .await
+}
+
+async fn wait_for_next(world: &World, kind: Kind) {
+    let before = world.user.list(kind).len();
+    while world.user.list(kind).len() <= before {
+        sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// Keeps the provider from learning of the next Machine that it creates, until `meanwhile` ends.
+async fn hide_next_machine(world: &World, meanwhile: impl Future<Output = ()>) {
+    const WATCH: &str = "watch machines";
+    wait_for_next(world, SIM_MACHINE).await;
+    world.faults.forbidden.lock().insert(WATCH);
+    world.user.server().close_watches();
+    // With the response, the provider would wait until its cache has the Machine. The machine
+    // boots during the isolation.
+    wait_for_next(world, MACHINE).await;
+    world.isolate_providers(Duration::from_secs(30));
+    meanwhile.await;
+    world.faults.forbidden.lock().remove(WATCH);
 }
 
 #[rstest]
@@ -93,6 +124,32 @@ fn a_machine_that_is_deleted_before_it_boots_leaves_no_node() {
         wait_until_updated(&world, 1).await?;
         assert_eq!(node(), None);
         Ok(())
+    });
+}
+
+#[test]
+fn a_successor_that_the_cache_lacks_keeps_its_node() {
+    play(async |world| {
+        running(&world, 1).await?;
+        let only = world.user.list(MACHINE).remove(0);
+        world.user.delete(MACHINE, text(&only, "/metadata/name"));
+        hide_next_machine(&world, sleep(SOON)).await;
+        let nodes = world.workload.store().within("").list(NODE);
+        assert_eq!(nodes.len(), 2);
+        wait_until_updated(&world, 1).await
+    });
+}
+
+#[test]
+fn a_machine_that_the_cache_lacks_is_deleted_with_its_cluster() {
+    play(async |world| {
+        create(&world, 1);
+        let deletion = async {
+            world.user.delete(CLUSTER, "c");
+            sleep(SOON).await;
+        };
+        hide_next_machine(&world, deletion).await;
+        delete_cluster(&world).await
     });
 }
 
