@@ -228,6 +228,11 @@ impl MachineFact {
         self.has(CLEANUP_HOOK)
     }
 
+    /// Whether it is being deleted, and this provider no longer holds that up.
+    pub fn is_released(&self) -> bool {
+        self.is_deleting() && !self.has_cleanup_hook()
+    }
+
     /// Returns the stage of its in-place update, if it has one.
     pub fn update(&self) -> Option<InPlaceUpdate> {
         InPlaceUpdate::of(&self.annotations)

@@ -1,14 +1,14 @@
 //! Effects after all control plane Machines were deleted.
 
-use cluster_api::{
-    labels::{EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT},
-    v1beta2::Machine,
-};
+use cluster_api::labels::{EXCLUDE_DRAINING, EXCLUDE_VOLUME_WAIT};
 use manager::{ReconcileError, fault};
 use serde_json::json;
 
 use super::{
-    super::observe::{ManagementState, WorkloadInspection},
+    super::{
+        decide::nodes::Cleanup,
+        observe::{ManagementState, WorkloadInspection},
+    },
     Actor,
 };
 use crate::api::names::AWAITS_SUCCESSOR;
@@ -39,7 +39,7 @@ impl Actor {
         let (Some(client), Ok(_)) = (&inspection.client, &inspection.workload) else {
             return;
         };
-        let deletion = self.delete_nodes_without_machine(observed, client, Machine::is_assumed_off);
+        let deletion = self.delete_nodes_without_machine(observed, client, Cleanup::Succession);
         if let Err(error) = fault::around("delete-left-nodes", deletion).await {
             tracing::warn!(%error, "Cannot delete the Nodes of deleted Machines.");
         }

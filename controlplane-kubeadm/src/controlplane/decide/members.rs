@@ -173,7 +173,7 @@ pub fn next_deletion_step(facts: &Facts) -> Result<Step, Wait> {
         .iter()
         .filter(|machine| machine.is_deleting())
         .collect();
-    if deleting.iter().any(|machine| !machine.has_cleanup_hook()) {
+    if deleting.iter().any(|machine| machine.is_released()) {
         return Err(Wait::Terminating);
     }
     deleting.sort_by_key(|machine| (machine.deleting, &machine.name));

@@ -16,6 +16,7 @@
 pub mod adoption;
 pub mod delete;
 pub mod members;
+pub mod nodes;
 pub mod preflight;
 pub mod projection;
 pub mod remediate;

@@ -38,8 +38,7 @@ pub fn applies(facts: &Facts) -> bool {
 
 /// Returns `None` if the Machines are deleted as any others.
 pub(super) fn next(facts: &Facts) -> Option<Result<Step, Wait>> {
-    let is_released = |machine: &MachineFact| machine.is_deleting() && !machine.has_cleanup_hook();
-    if !applies(facts) || facts.machines.iter().any(is_released) {
+    if !applies(facts) || facts.machines.iter().any(MachineFact::is_released) {
         return None;
     }
     let deleted = facts

@@ -25,7 +25,7 @@ use crate::{
     api::names::{CLEANUP_HOOK, RESTORE_FINALIZER, condition::RESTORING},
     controlplane::{
         ControlPlaneReconciler,
-        decide::selection,
+        decide::{nodes::Cleanup, selection},
         facts::Facts,
         objects::{self, KubeadmCommand, NODE_DELETION_TIMEOUT},
         observe::{ManagementState, WorkloadInspection},
@@ -403,15 +403,9 @@ impl ControlPlaneReconciler {
             )
             .await?;
         }
-        let has_left = |machine: &Machine| {
-            let is_released = machine.is_control_plane()
-                && machine.is_deleting()
-                && !machine.annotations().contains_key(CLEANUP_HOOK);
-            is_released || machine.is_assumed_off()
-        };
         let deletion = self
             .actor
-            .delete_nodes_without_machine(observed, client, has_left);
+            .delete_nodes_without_machine(observed, client, Cleanup::Restore);
         let nodes = fault::around("delete-nodes", deletion).await?;
         if restore.spec.is_repair() {
             return Ok(Vec::new());

@@ -97,7 +97,7 @@ pub(super) fn next(facts: &Facts, restore: &RestoreFacts, progress: &Progress) -
 /// Whether core Cluster API deletes the Machine without waiting for its cluster or for this
 /// provider.
 fn is_fenced(machine: &MachineFact) -> bool {
-    machine.is_deleting() && !machine.has_cleanup_hook() && machine.has(EXCLUDE_DRAINING)
+    machine.is_released() && machine.has(EXCLUDE_DRAINING)
 }
 
 fn fence(restore: &RestoreFacts, progress: &Progress, machines: Vec<String>) -> Decision {
