@@ -160,9 +160,22 @@ impl<'a> Facts<'a, '_> {
         }
         (requested > volume.size_gib && requested > present).then(|| {
             self.obstacle(volume)
-                .or_else(|| self.index.holder(volume).and_then(wait_for_ending))
+                .or_else(|| self.wait_for_vm(volume))
                 .unwrap_or_else(|| self.within_limits(Call::Grow(volume, requested)))
         })
+    }
+
+    /// An attached volume grows through its VM. If that is no Node, it belongs to someone else, or
+    /// was deleted after the volumes were listed.
+    fn wait_for_vm(&self, volume: &Volume) -> Option<Next<'a>> {
+        match self.index.holder(volume) {
+            Some(holder) => wait_for_ending(holder),
+            None if volume.machine_urns.is_empty() => None,
+            None => Some(Next::Wait(format!(
+                "volume {} cannot grow while it is attached to a VM that is no Node",
+                volume.name
+            ))),
+        }
     }
 
     fn maintain(&self, bound: &'a PersistentVolume) -> Option<Next<'a>> {

@@ -27,7 +27,8 @@ fn merged<T: DeserializeOwned>(mut object: Value, change: &Value) -> T {
     serde_json::from_value(object).unwrap()
 }
 
-/// It has volumes of 4 GB: `own` on the Node `a`, `leaving` on the Node `ending`, and `free`.
+/// It has volumes of 4 GB: `own` on the Node `a`, `leaving` on the Node `ending`, `astray` on a VM
+/// that is no Node, and `free`.
 fn inventory() -> Inventory {
     let volume = |serial: &str, vms: &[&str]| {
         let volume = v1::Volume {
@@ -47,6 +48,7 @@ fn inventory() -> Inventory {
         volumes: [
             volume("own", &["a"]),
             volume("leaving", &["ending"]),
+            volume("astray", &["other"]),
             volume("free", &[]),
         ]
         .into(),
@@ -68,7 +70,7 @@ fn decision_after(work: &Work, now: Duration, objects: &Objects, settings: &Valu
     let inventory = inventory();
     let nodes = ["a", "b", "ending"].map(node);
     let facts = Facts {
-        settings: &merged(json!({"datastores": ["ds"], "totalGB": 14}), settings),
+        settings: &merged(json!({"datastores": ["ds"], "totalGB": 18}), settings),
         index: Index::new(&nodes, objects, &inventory, work),
         objects,
         inventory: &inventory,
@@ -93,8 +95,8 @@ fn decision_after(work: &Work, now: Duration, objects: &Objects, settings: &Valu
 #[case(json!({"class": {"parameters": {"datastore": "other"}}}), "use datastore ds")]
 #[case(json!({"class": {"parameters": {"provisioning": "fat"}}}), "provisioning must be Thin")]
 #[case(json!({"class": {"volumeBindingMode": "WaitForFirstConsumer"}}), "InProgress")]
-#[case(json!({"settings": {"totalGB": 13}}), "raise volumes.totalGB")]
-#[case(json!({"settings": {"maxVolumes": 3}}), "raise volumes.maxVolumes")]
+#[case(json!({"settings": {"totalGB": 17}}), "raise volumes.totalGB")]
+#[case(json!({"settings": {"maxVolumes": 4}}), "raise volumes.maxVolumes")]
 fn judges_a_new_claim(#[case] change: Value, #[case] expected: &str) {
     let claim = json!({
         "metadata": {"uid": "1&/a", "annotations": {"volume.kubernetes.io/storage-provisioner": DRIVER}},
@@ -153,7 +155,11 @@ fn deletes_data_only_on_request(#[case] volumes: Value, #[case] expected: &str) 
 #[case("own", "Some(Call(Grow")]
 #[case("free", "Some(Call(Grow")]
 #[case("leaving", "Some(Wait")]
-fn expands_no_volume_of_a_vm_that_is_being_deleted(#[case] handle: &str, #[case] expected: &str) {
+#[case("astray", "Some(Wait")]
+fn expands_only_volumes_that_are_free_or_on_a_staying_node(
+    #[case] handle: &str,
+    #[case] expected: &str,
+) {
     let bound = json!({"spec": {"csi": {"volumeHandle": handle}}, "status": {"phase": "Bound"}});
     let mut objects = with_volumes(&json!([bound]));
     let claim = json!({
@@ -352,7 +358,7 @@ fn tasks_that_hang_hold_up_only_their_own_volumes() {
     let later = Duration::from_secs(60);
     assert!(!work.can_start("other", None, later / 2));
     assert!(work.can_start("other", None, later) && !work.can_start("0", None, later));
-    assert_eq!(inventory().usage(&work, &Objects::default()).total_gb, 20);
+    assert_eq!(inventory().usage(&work, &Objects::default()).total_gb, 24);
 }
 
 #[test]
