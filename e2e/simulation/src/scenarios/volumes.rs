@@ -84,28 +84,34 @@ fn set_limit(store: &Store, total_gb: u64) {
     store.merge(DCS_CLUSTER, "c", json!({"spec": {"volumes": volumes}}));
 }
 
+/// Creates a cluster with the worker `w`, beside a volume of another team.
+async fn create_cluster(world: &mut World, random: &SeededRandom) -> Result<Storage, Violation> {
+    let site = dcs::start(world);
+    checks::add_object_checks(world, &[DCS_CLUSTER]);
+    dcs::create_cluster(world, random, Some(false))?;
+    dcs::create_machine(&world.user, "w");
+    let storage = start(world, &site, LIMIT_GB);
+    world
+        .wait_until("converges", TIMEOUT, || dcs::check_machines(&world.user))
+        .await?;
+    add_foreign_volume(&site);
+    Ok(storage)
+}
+
 async fn run(mut world: World) -> Done {
     let random = world.random.stream("story");
     // Consecutive seeds try each crash point.
     let point = usize::try_from(world.random.seed() % SCENARIO.worlds).unwrap_or_default();
     let effect = EFFECTS[point / 2];
     world.faults.arm(effect, CrashPosition::ALL[point % 2], 1);
-    let site = dcs::start(&mut world);
-    checks::add_object_checks(&world, &[DCS_CLUSTER]);
-    dcs::create_cluster(&world, &random, Some(false))?;
-    dcs::create_machine(&world.user, "w");
-    let storage = start(&world, &site, LIMIT_GB);
-    world
-        .wait_until("converges", TIMEOUT, || dcs::check_machines(&world.user))
-        .await?;
-    add_foreign_volume(&site);
+    let storage = create_cluster(&mut world, &random).await?;
     let surprise = random.choose(&SURPRISES).copied();
     let unplug_defect = match random.below(6) {
         0 => Some(Defect::NoHotUnplug),
         1 | 2 => surprise.map(Defect::HotUnplug),
         _ => None,
     };
-    let checked = Arc::clone(&site);
+    let checked = Arc::clone(&storage.site);
     let store = world.user.clone();
     world
         .journal
@@ -424,4 +430,38 @@ fn requested(claim: &Value) -> u64 {
         .trim_end_matches("Gi")
         .parse()
         .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::testing::play;
+
+    #[test]
+    fn a_mark_that_fails_is_not_repeated_after_each_task() {
+        play(async |mut world| {
+            let random = world.random.stream("story");
+            let storage = create_cluster(&mut world, &random).await?;
+            let story = Story {
+                world: &world,
+                storage,
+                random,
+                kept: BTreeSet::new(),
+                unplug_defect: None,
+            };
+            story.storage.create_claim("first", 1, "w");
+            story.converge().await?;
+            let defect = Defect::Surprises("MarkVolume", Surprise::UnknownError);
+            story.storage.site.add_defect(defect);
+            story.move_cluster().await;
+            // The site reports a volume that gets too many calls meanwhile.
+            for number in 0..12 {
+                let name = format!("later-{number}");
+                story.storage.create_claim(&name, 1, "w");
+                sleep(Duration::from_secs(2)).await;
+            }
+            story.repair_site();
+            story.converge().await
+        });
+    }
 }

@@ -17,7 +17,7 @@ use super::{
     observe::{self, Reader},
     status::{self, PATIENCE, Problem},
     step::{Next, Plan},
-    work::{Failure, Work},
+    work::{Failure, MARK_PAUSE, Work},
 };
 use crate::{
     api::DCSCluster, controllers::quota::Quota, records::recent_calls::RecentCalls, site::Site,
@@ -107,7 +107,7 @@ impl Pass<'_> {
         let problems = status::problems(&plans, work, now);
         self.announce(&problems, work).await;
         let condition = status::condition(&problems, self.objects, inventory);
-        let for_marks = self.renew_marks(&site, inventory, end).await;
+        let for_marks = self.renew_marks(&site, inventory, work, end).await;
         Ok(Summary {
             condition,
             again_after: delay.into_iter().chain(for_marks).min(),
@@ -115,11 +115,13 @@ impl Pass<'_> {
     }
 
     /// After a move, `orphans` and the installer must find the volumes by the new management
-    /// cluster. A failure is retried after the next list. Returns a delay if the turn ends first.
+    /// cluster. A failure is retried after a pause and another list. Returns a delay if the turn
+    /// ends first.
     async fn renew_marks(
         &self,
         site: &Site,
         inventory: &mut Inventory,
+        work: &mut Work,
         end: Duration,
     ) -> Option<Duration> {
         let is_old = |mark: &v1::Owner| mark.management_cluster != self.owner.management_cluster;
@@ -128,9 +130,14 @@ impl Pass<'_> {
             .values_mut()
             .filter(|volume| volume.owner.as_ref().is_some_and(is_old))
         {
-            if self.clock.monotonic() >= end || !(self.may_act)() {
+            let now = self.clock.monotonic();
+            if now < work.end_of_pause(Some(&volume.urn)) {
+                continue;
+            }
+            if now >= end || !(self.may_act)() {
                 return Some(NEXT_TURN);
             }
+            work.pause(Some(&volume.urn), MARK_PAUSE, now);
             if let Err(error) = act::mark(site, volume, self.owner).await {
                 tracing::warn!(volume = volume.name, %error, "Cannot renew the mark of a volume.");
             }

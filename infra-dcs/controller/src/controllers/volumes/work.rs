@@ -16,6 +16,9 @@ const MAX_TASKS: usize = 8;
 pub(super) const SLOW_TASK: Duration = Duration::from_secs(60);
 /// Time for which a VM gets no call after it has refused one, for any volume.
 pub(super) const VM_PAUSE: Duration = Duration::from_secs(5);
+/// Time before the mark of a volume is written again. The site is listed after every task, and
+/// each list shows a mark that could not be renewed.
+pub(super) const MARK_PAUSE: Duration = Duration::from_secs(60);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
@@ -23,7 +26,7 @@ pub(super) struct Work {
     /// By the name of their volume.
     pub tasks: BTreeMap<String, Task>,
     pub requests: BTreeMap<RequestKey, Progress>,
-    /// The end of the pause of each VM.
+    /// The end of the pause of each VM, and of the mark of each volume, by URN.
     pauses: BTreeMap<String, Duration>,
 }
 
@@ -41,16 +44,16 @@ impl Work {
             && (vm.is_none() || recent().all(|task| task.vm.as_deref() != vm))
     }
 
-    /// Returns the time from which a VM may get calls again.
-    pub fn end_of_pause(&self, vm: Option<&str>) -> Duration {
-        let end = vm.and_then(|vm| self.pauses.get(vm));
+    /// Returns the time from which a VM may get calls again, or a volume its mark.
+    pub fn end_of_pause(&self, urn: Option<&str>) -> Duration {
+        let end = urn.and_then(|urn| self.pauses.get(urn));
         end.copied().unwrap_or_default()
     }
 
-    pub fn pause(&mut self, vm: Option<&str>, length: Duration, now: Duration) {
+    pub fn pause(&mut self, urn: Option<&str>, length: Duration, now: Duration) {
         self.pauses.retain(|_, end| now < *end);
         self.pauses
-            .extend(vm.map(|vm| (vm.to_owned(), now + length)));
+            .extend(urn.map(|urn| (urn.to_owned(), now + length)));
     }
 
     pub fn progress(&mut self, key: RequestKey, now: Duration) -> &mut Progress {
