@@ -181,6 +181,9 @@ impl DiskRecord {
 pub struct Attempt {
     /// Time at which the call was recorded.
     pub at: Timestamp,
+    /// Requested size in GiB. Earlier releases have not recorded it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
 }
 
 /// Operation of a task.
@@ -274,7 +277,7 @@ fn from_published_status(pool: &DCSIpHostnamePool) -> DiskRecords {
         };
         if record.volume.is_none() {
             // A volume without URN is being created.
-            record.attempt = changed.map(|at| Attempt { at });
+            record.attempt = changed.map(|at| Attempt { at, size: None });
         } else if vm.is_none() {
             record.freed = changed;
         } else {

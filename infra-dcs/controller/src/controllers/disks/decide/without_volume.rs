@@ -95,7 +95,10 @@ fn create(facts: &Facts<'_>, record: &DiskRecord) -> Decision {
         if let Some(waiting) = wait_for_retry(facts, record, DiskPhase::Creating) {
             return waiting;
         }
-        let attempt = Some(Attempt { at: facts.now });
+        let attempt = Some(Attempt {
+            at: facts.now,
+            size: facts.declared.map(PersistentDisk::size_gib),
+        });
         let record = DiskRecord {
             attempt,
             task: None,
@@ -160,7 +163,7 @@ pub(super) fn report_failure(record: &DiskRecord) -> Decision {
 
 /// Uses an existing volume with the name of the disk if it belongs to this pool.
 fn use_existing_volume(facts: &Facts<'_>, record: &DiskRecord, listed: &v1::Volume) -> Decision {
-    if let Err(Problem { reason, message }) = check_owner(facts, listed) {
+    if let Err(Problem { reason, message }) = check_owner(facts, record, listed) {
         // No attempt of this pool has created the volume, so nothing of a removed disk remains.
         return if facts.is_removed {
             PlanBuilder::new(None, None)
@@ -214,8 +217,12 @@ fn use_existing_volume(facts: &Facts<'_>, record: &DiskRecord, listed: &v1::Volu
 }
 
 /// Checks that a volume belongs to this pool, according to its owner mark. If the site does not
-/// store marks, the size must be the declared one.
-fn check_owner(facts: &Facts<'_>, volume: &v1::Volume) -> Result<(), Problem<PoolReason>> {
+/// store marks, the size must be the declared one, or the one that was requested before it changed.
+fn check_owner(
+    facts: &Facts<'_>,
+    record: &DiskRecord,
+    volume: &v1::Volume,
+) -> Result<(), Problem<PoolReason>> {
     if let Some(owner) = &volume.owner {
         let same = owner.resource == facts.mark.resource
             && owner.management_cluster == facts.mark.management_cluster;
@@ -237,8 +244,10 @@ fn check_owner(facts: &Facts<'_>, volume: &v1::Volume) -> Result<(), Problem<Poo
             Err(Problem::new(PoolReason::VolumeOfAnother, message))
         };
     }
+    let requested = record.attempt.as_ref().and_then(|attempt| attempt.size);
     match facts.declared {
         Some(declared) if declared.size_gib() == volume.size_gib => Ok(()),
+        Some(_) if requested == Some(volume.size_gib) => Ok(()),
         _ => {
             let message = format!(
                 "volume {} has the name {}, but {} GiB and no owner; delete or rename it if it \

@@ -25,7 +25,7 @@ fn attempted(seconds: i64) -> DiskRecord {
         .checked_sub(SignedDuration::from_secs(seconds))
         .unwrap();
     DiskRecord {
-        attempt: Some(Attempt { at }),
+        attempt: Some(Attempt { at, size: None }),
         ..record()
     }
 }
@@ -301,6 +301,16 @@ fn detach_call() -> Call {
         volume: "urn:v".into(),
         vm: "urn:vm".into(),
     }
+}
+
+#[test]
+fn a_new_volume_without_a_mark_is_recognized_after_its_size_was_raised() {
+    let mut fixture = Fixture::new();
+    fixture.record = fixture.plan().record;
+    fixture.site.add_volume("urn:v", NAME).owner = None;
+    fixture.declared.as_mut().unwrap().quantity_gb = 50;
+    let record = fixture.plan().record.unwrap();
+    assert_eq!(record.volume.as_deref(), Some("urn:v"));
 }
 
 /// Problems that the user must solve are reported, and the volumes are not changed.
