@@ -182,7 +182,7 @@ pub struct Attempt {
     /// Time at which the call was recorded.
     pub at: Timestamp,
     /// Requested size in GiB. Earlier releases have not recorded it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
 }
 

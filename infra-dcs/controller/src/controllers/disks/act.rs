@@ -323,7 +323,7 @@ impl DiskReconciler {
                 "the disk is not declared, or no machine has claimed its pool entry",
             ));
         };
-        let size_gib = u64::try_from(declared.quantity_gb).unwrap_or_default();
+        let size_gib = declared.size_gib();
         let text = |name: &Option<String>| name.clone().unwrap_or_default();
         let store = v1::DatastoreReference {
             name: text(&declared.datastore_name),

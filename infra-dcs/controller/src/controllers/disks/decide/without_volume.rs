@@ -164,7 +164,7 @@ pub(super) fn report_failure(record: &DiskRecord) -> Decision {
 /// Uses an existing volume with the name of the disk if it belongs to this pool.
 fn use_existing_volume(facts: &Facts<'_>, record: &DiskRecord, listed: &v1::Volume) -> Decision {
     if let Err(Problem { reason, message }) = check_owner(facts, record, listed) {
-        // No attempt of this pool has created the volume, so nothing of a removed disk remains.
+        // Nothing proves that this pool has created the volume, so it outlives a removed disk.
         return if facts.is_removed {
             PlanBuilder::new(None, None)
         } else {
