@@ -9,7 +9,7 @@ use manager::{ObjectKey, Outcome};
 use super::{
     ControlPlaneReconciler,
     facts::{Facts, MachineFact},
-    observe::{ManagementState, WorkloadInspection, may_be_initialized},
+    observe::{ManagementState, WorkloadInspection},
     status::report::ReconcileReport,
 };
 use crate::api::names::machine::ETCD_MEMBER;
@@ -52,7 +52,7 @@ impl ControlPlaneReconciler {
             .all(|update| update.status == Status::True);
         let waits_for_first_vm = !inspection.initialized
             && !observed.machines.is_empty()
-            && !may_be_initialized(&observed.machines);
+            && !observed.may_be_initialized();
         let delay = if inspection.workload.is_err() && inspection.initialized {
             Some(self.unreachable_retry_delay(key, observed.now))
         } else if report.initialized && healthy && !report.facts.machines.is_empty() {

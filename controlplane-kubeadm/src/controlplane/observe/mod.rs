@@ -45,10 +45,7 @@ use crate::{
     workload::{EtcdState, NODE_ROLE, NodeIdentity, WorkloadState},
 };
 
-pub use self::{
-    compared::ComparedConfigs,
-    workload::{WorkloadInspection, may_be_initialized},
-};
+pub use self::{compared::ComparedConfigs, workload::WorkloadInspection};
 
 /// Name of the index of Machines and restores by namespace and cluster.
 pub const BY_CLUSTER: &str = "cluster";
@@ -297,16 +294,30 @@ impl ManagementState {
             .find(|machine| machine.name_any() == name)
     }
 
+    /// Whether the hook of this provider keeps the Machine after its deletion.
+    fn keeps(&self, machine: &Machine) -> bool {
+        !self.is_deleting() && machine.annotations().contains_key(CLEANUP_HOOK)
+    }
+
+    /// Whether this provider has ever read the certificate of the Machine's API server.
+    fn has_served(&self, machine: &Machine) -> bool {
+        self.configs
+            .get(&machine.name_any())
+            .is_some_and(|config| has_expiry(config))
+    }
+
+    /// Whether the Machine would be kept after its deletion, because it has the data of etcd.
+    fn keeps_with_data(&self, machine: &Machine) -> bool {
+        self.desired.has_managed_etcd() && self.keeps(machine) && self.has_served(machine)
+    }
+
     /// Returns the Machines through which etcd is reached: those with a healthy member first, and
     /// deleted ones that the hook still keeps last.
     pub fn node_identities(&self) -> Vec<NodeIdentity> {
-        let is_kept = |machine: &Machine| {
-            !self.is_deleting() && machine.annotations().contains_key(CLEANUP_HOOK)
-        };
         let mut remaining: Vec<_> = self
             .machines
             .iter()
-            .filter(|machine| !machine.is_deleting() || is_kept(machine))
+            .filter(|machine| !machine.is_deleting() || self.keeps(machine))
             .collect();
         let healthy = |machine: &Machine| {
             conditions::is_true(
@@ -564,10 +575,7 @@ impl ManagementState {
             failure_domain: machine.spec.failure_domain.clone(),
             annotations: machine.annotations().clone(),
             conditions: machine.conditions().to_vec(),
-            has_served: self
-                .configs
-                .get(&name)
-                .is_some_and(|config| has_expiry(config)),
+            has_served: self.has_served(machine),
             needs_replacement: compare::needs_replacement(
                 &self.desired,
                 machine,

@@ -58,7 +58,7 @@ impl WorkloadInspection {
                     || read.pods.is_err()
                     || matches!(read.etcd, EtcdState::Unknown(_))
             }
-            Err(_) => self.initialized || may_be_initialized(&observed.machines),
+            Err(_) => self.initialized || observed.may_be_initialized(),
         }
     }
 
@@ -72,6 +72,13 @@ impl WorkloadInspection {
             .iter()
             .filter_map(|identity| workload.node_of(identity))
             .collect()
+    }
+}
+
+impl ManagementState {
+    /// Whether the first `kubeadm init` may have completed.
+    pub fn may_be_initialized(&self) -> bool {
+        may_be_initialized(&self.machines, |only| self.keeps_with_data(only))
     }
 }
 
@@ -98,7 +105,7 @@ impl ControlPlaneReconciler {
             reason: reason::INSPECTION_FAILED,
             message: "Waiting for Cluster control plane to be initialized".to_owned(),
         };
-        if !inspection.initialized && !may_be_initialized(&observed.machines) {
+        if !inspection.initialized && !observed.may_be_initialized() {
             inspection.health = health::unknown(&checked_machines, managed, &not_initialized());
             return Ok(inspection);
         }
@@ -120,7 +127,9 @@ impl ControlPlaneReconciler {
             inspection.initialized = workload::is_initialized(client).await.unwrap_or(false)
                 // This cannot be undone, and the only Machine may have been deleted while it was
                 // read.
-                && may_be_initialized(&self.actor.live_machines(observed).await?);
+                && may_be_initialized(&self.actor.live_machines(observed).await?, |only| {
+ observed.keeps_with_data(only)
+});
         }
         if !inspection.initialized {
             inspection.health = health::unknown(&checked_machines, managed, &not_initialized());
@@ -263,18 +272,15 @@ fn is_changing(observed: &ManagementState) -> bool {
 ///
 /// A single Machine does not count while it is being deleted: if the cluster were considered
 /// initialized, the replacement would try to join a cluster that does not exist any more. It does
-/// count while it waits for remediation, because it may hold the data of a cluster whose status was
-/// lost.
-pub fn may_be_initialized(machines: &[Arc<Machine>]) -> bool {
-    let counts = if let [only] = machines {
-        !only.is_deleting()
-    } else {
-        true
-    };
-    counts
-        && machines
+/// count while it waits for remediation or `is_kept` for a successor, because it may hold the data
+/// of a cluster whose status was lost.
+fn may_be_initialized(machines: &[Arc<Machine>], is_kept: impl Fn(&Machine) -> bool) -> bool {
+    match machines {
+        [only] if only.is_deleting() => is_kept(only),
+        _ => machines
             .iter()
-            .any(|machine| machine.is_infrastructure_provisioned())
+            .any(|machine| machine.is_infrastructure_provisioned()),
+    }
 }
 
 /// Whether the health of any of these Machines was reported before. Reports about deleted Machines
@@ -332,11 +338,20 @@ mod tests {
             &json!({"deletionTimestamp": "2026-01-01T00:00:00Z"}),
             &json!([]),
         );
-        assert!(
-            may_be_initialized(&[Arc::clone(&marked)])
-                && may_be_initialized(&[marked, Arc::clone(&deleted)])
-        );
-        assert!(!may_be_initialized(&[deleted]) && !may_be_initialized(&[]));
+        assert!(may_be_initialized(&[Arc::clone(&marked)], |_| false));
+        assert!(may_be_initialized(&[marked, deleted], |_| false));
+        assert!(!may_be_initialized(&[], |_| true));
+    }
+
+    /// Otherwise nothing would connect to the cluster, and the Machine would be kept forever.
+    #[test]
+    fn may_be_initialized_with_a_single_deleted_machine_only_if_it_is_kept() {
+        let deleted = [machine(
+            &json!({"deletionTimestamp": "2026-01-01T00:00:00Z"}),
+            &json!([]),
+        )];
+        assert!(may_be_initialized(&deleted, |_| true));
+        assert!(!may_be_initialized(&deleted, |_| false));
     }
 
     #[test]

@@ -140,6 +140,24 @@ fn a_successor_that_the_cache_lacks_keeps_its_node() {
     });
 }
 
+/// The status is missing after a restore of the objects, or after a crash before its first write.
+#[test]
+fn the_only_machine_gets_a_successor_although_the_status_is_lost() {
+    play(async |world| {
+        running(&world, 1).await?;
+        let only = world.user.list(MACHINE).remove(0);
+        world.user.delete(MACHINE, text(&only, "/metadata/name"));
+        world.isolate_providers(Duration::from_secs(30));
+        world
+            .user
+            .merge_status(KUBEADM_CONTROL_PLANE, "cp", Value::Null);
+        wait_until_updated(&world, 1).await?;
+        let successor = world.user.list(MACHINE).remove(0);
+        assert_ne!(successor["metadata"]["uid"], only["metadata"]["uid"]);
+        Ok(())
+    });
+}
+
 #[test]
 fn a_machine_that_the_cache_lacks_is_deleted_with_its_cluster() {
     play(async |world| {
