@@ -73,14 +73,13 @@ pub(super) fn replace_workers(
             facts.now,
         );
     }
-    let message = format!(
-        "The cluster serves. Replacing the workers {}",
-        join_names(&old, 5)
-    );
+    let names = join_names(&old, 5);
+    if facts.nodes.is_err() {
+        return while_unreachable(restore, progress, &names);
+    }
+    let message = format!("The cluster serves. Replacing the workers {names}");
     match workers::next(&workers, &restore.groups, None, facts.now) {
-        Next::Delete(name) if facts.nodes.is_ok() => {
-            Decision::acting(progress, Step::DeleteWorker(name), message)
-        }
+        Next::Delete(name) => Decision::acting(progress, Step::DeleteWorker(name), message),
         Next::Blocked(cause) => Decision::waiting(
             Some(progress),
             Reason::Blocked,
@@ -88,4 +87,21 @@ pub(super) fn replace_workers(
         ),
         _ => Decision::waiting(Some(progress), Reason::InProgress, message),
     }
+}
+
+/// No worker can join now, so the usual cure for a stall would delete them in vain. And a repair
+/// cannot begin until this restore has ended.
+fn while_unreachable(restore: &RestoreFacts, progress: &Progress, workers: &str) -> Decision {
+    let message = format!(
+        "The data is restored, but the Nodes cannot be read now. The workers {workers} have yet \
+         to be replaced"
+    );
+    if restore.stall.is_none() {
+        return Decision::waiting(Some(progress), Reason::InProgress, message);
+    }
+    let message = format!(
+        "{message}. Check the control plane VMs and the network to them. If VMs are lost, delete \
+         this EtcdRestore to allow a repair, and later replace the workers that have no Node"
+    );
+    Decision::waiting(Some(progress), Reason::Blocked, message)
 }

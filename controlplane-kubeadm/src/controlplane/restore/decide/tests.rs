@@ -492,6 +492,31 @@ fn keeps_workers_that_core_would_not_replace_and_reports_them() {
 }
 
 #[test]
+fn blames_no_worker_while_the_restored_cluster_does_not_answer() {
+    let (mut facts, mut restore) = rollback(1, Phase::Finishing);
+    facts.nodes = Err("timeout".to_owned());
+    restore.progress.as_mut().unwrap().workers = Some(vec!["w".to_owned()]);
+    restore.workers = vec![Worker {
+        name: "w".into(),
+        group: Some("md".into()),
+        is_old: true,
+        ..Worker::default()
+    }];
+    restore.groups = vec![Group {
+        name: "md".into(),
+        ..Group::default()
+    }];
+    assert_waits(&facts, &restore, "the Nodes cannot be read");
+    assert_eq!(next(&facts, &restore).reason, Reason::InProgress);
+
+    restore.stall = Some("delete the new worker".to_owned());
+    assert_waits(&facts, &restore, "to allow a repair");
+    let decision = next(&facts, &restore);
+    assert_eq!(decision.reason, Reason::Blocked);
+    assert!(!decision.message.contains("delete the new worker"));
+}
+
+#[test]
 fn repairs_while_a_survivor_is_being_deleted() {
     let mut facts = unreachable(4);
     facts.machines[0].deleting = Some(facts.now);

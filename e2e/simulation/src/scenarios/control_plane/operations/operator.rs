@@ -182,11 +182,7 @@ impl Story<'_> {
             }
         }
         // The runbook for a lost quorum.
-        let has_quorum = self
-            .world
-            .workload
-            .with_etcd(|etcd, running| etcd.has_quorum(running));
-        if !has_quorum
+        if !self.has_quorum()
             && self
                 .restores()
                 .iter()
@@ -194,6 +190,12 @@ impl Story<'_> {
         {
             self.create_restore(None);
         }
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.world
+            .workload
+            .with_etcd(|etcd, running| etcd.has_quorum(running))
     }
 
     /// Whether a worker has joined just after a restore, before the provider could update
@@ -258,6 +260,7 @@ impl Story<'_> {
         if advises("nothing to repair")
             || advises("restore a snapshot")
             || advises("make a new one")
+            || advises("to allow a repair") && !self.has_quorum()
         {
             user.delete(RESTORE, &name);
         }
