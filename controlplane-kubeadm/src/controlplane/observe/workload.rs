@@ -123,13 +123,12 @@ impl ControlPlaneReconciler {
         if let Some(client) = &inspection.client
             && !inspection.initialized
         {
+            let is_kept = |only: &Machine| observed.keeps_with_data(only);
             // Errors are expected before the first `kubeadm init` completes.
             inspection.initialized = workload::is_initialized(client).await.unwrap_or(false)
                 // This cannot be undone, and the only Machine may have been deleted while it was
                 // read.
-                && may_be_initialized(&self.actor.live_machines(observed).await?, |only| {
- observed.keeps_with_data(only)
-});
+                && may_be_initialized(&self.actor.live_machines(observed).await?, is_kept);
         }
         if !inspection.initialized {
             inspection.health = health::unknown(&checked_machines, managed, &not_initialized());

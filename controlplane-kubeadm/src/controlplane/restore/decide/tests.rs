@@ -453,8 +453,7 @@ fn names_the_webhook_that_refuses_the_new_machine() {
     assert_eq!(next(&facts, &restore).reason, Reason::Blocked);
 }
 
-#[test]
-fn keeps_workers_that_core_would_not_replace_and_reports_them() {
+fn replacing_a_worker() -> (Facts, RestoreFacts) {
     let (facts, mut restore) = rollback(1, Phase::Finishing);
     restore.progress.as_mut().unwrap().workers = Some(vec!["w".to_owned()]);
     restore.workers = vec![Worker {
@@ -467,6 +466,12 @@ fn keeps_workers_that_core_would_not_replace_and_reports_them() {
         name: "md".into(),
         ..Group::default()
     }];
+    (facts, restore)
+}
+
+#[test]
+fn keeps_workers_that_core_would_not_replace_and_reports_them() {
+    let (facts, mut restore) = replacing_a_worker();
     assert_eq!(
         next(&facts, &restore).step,
         Some(Step::DeleteWorker("w".to_owned()))
@@ -493,19 +498,8 @@ fn keeps_workers_that_core_would_not_replace_and_reports_them() {
 
 #[test]
 fn blames_no_worker_while_the_restored_cluster_does_not_answer() {
-    let (mut facts, mut restore) = rollback(1, Phase::Finishing);
+    let (mut facts, mut restore) = replacing_a_worker();
     facts.nodes = Err("timeout".to_owned());
-    restore.progress.as_mut().unwrap().workers = Some(vec!["w".to_owned()]);
-    restore.workers = vec![Worker {
-        name: "w".into(),
-        group: Some("md".into()),
-        is_old: true,
-        ..Worker::default()
-    }];
-    restore.groups = vec![Group {
-        name: "md".into(),
-        ..Group::default()
-    }];
     assert_waits(&facts, &restore, "the Nodes cannot be read");
     assert_eq!(next(&facts, &restore).reason, Reason::InProgress);
 
